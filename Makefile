@@ -1,4 +1,4 @@
-# Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
+# All development commands. Run `make` to list them. Each target installs the tools that it needs (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-python setup-test setup-tools node harness benches run cluster dist demo test test-long test-fast test-suite test-outside \
@@ -51,38 +51,38 @@ harness: setup
 benches: setup
 	@$(CARGO) build $(LOCAL) --bin tidegate --bin bench
 
-run: node ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
+run: node ## Start a node on 127.0.0.1:8080 with its data in ./tidegate-data (for example ARGS="--listen 127.0.0.1:9000")
 	@exec $(BIN)/tidegate serve $(ARGS)
 
-cluster: node ## Start three nodes on 127.0.0.1:8080 to 8082, their data in ./tidegate-cluster (ARGS="--nodes 5 --port 9000" and the like)
+cluster: node ## Start three nodes on 127.0.0.1:8080 to 8082 with their data in ./tidegate-cluster (for example ARGS="--nodes 5 --port 9000")
 	@exec $(BIN)/tidegate dev $(ARGS)
 
-dist: setup ## Build the binary that is installed elsewhere: small, fast, and slow to build (target/dist/tidegate)
+dist: setup ## Build the release binary, which is small and fast but slow to compile (target/dist/tidegate)
 	.ci/dist
 	@ls -lh $(dir $(BIN))dist/tidegate
 
-demo: node ## Open the flight board, which needs Java and Maven; without them, the chat
+demo: node ## Open the flight board example, or the chat example if Java or Maven is missing
 	@example=chat; command -v javac > /dev/null && command -v mvn > /dev/null && example=flight-board; \
 		TIDEGATE=$(BIN)/tidegate exec examples/$$example/run
 
-test: test/$(or $(WHAT),all) ## Test every feature, and list the tests that were skipped (ARGS=a filter; WHAT=console for all browser tests alone)
+test: test/$(or $(WHAT),all) ## Test every feature, and list the tests that were skipped (ARGS=test-name-filter; WHAT=console runs only the browser tests)
 
 test-long: TIER = long
 test-long: export TEST_LONG = 1
-test-long: setup-tools node ## Run the tests that add volume: more seeds, all browser tests, fuzzing of the API, long examples (ARGS=a filter)
+test-long: setup-tools node ## Run the long tests: more seeds, all browser tests, API fuzzing and the long examples (ARGS=test-name-filter)
 	@$(TESTS) $(ARGS)
 
-test-fast: setup ## Run unit tests without optimisation, which are built sooner after a change (CRATE=cluster ARGS=a filter)
+test-fast: setup ## Run unit tests in an unoptimised build, which recompiles faster after a change (CRATE=cluster ARGS=test-name-filter)
 	@$(CARGO) test --locked --lib $(if $(CRATE),-p tidegate-$(CRATE),--workspace) -- $(ARGS)
 
-test-suite: setup ## Run tests of the whole system on a node without optimisation (ARGS=cluster::joins)
+test-suite: setup ## Run the system tests against an unoptimised node (ARGS=cluster::joins)
 	@$(CARGO) build --locked --workspace --bin tidegate
 	@$(CARGO) test --locked --workspace --test suite -- $(ARGS)
 
-test-outside: setup-tools node ## Run what needs large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
+test-outside: setup-tools node ## Run the tests that need large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
 	@tests/outside/run $(ARGS)
 
-verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
+verify: setup-test ## Run all checks without changing files: formatting, lints, tests, documentation and licences
 	@.ci/setup deny
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
@@ -91,31 +91,31 @@ verify: setup-test ## Everything a reviewer checks, read-only: format, lints, te
 	@$(MAKE) --no-print-directory test
 	RUSTC_WRAPPER=$(CURDIR)/tests/rustc $(CARGO) test $(LOCAL) --bin bench
 
-fix: setup ## Rewrite what can be rewritten: format, lints, openapi.json, the guide's tables
+fix: setup ## Apply formatting and lint fixes, and regenerate openapi.json and the guide's tables
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 	cd web-console && $(WITH_NODEJS) node_modules/.bin/prettier --log-level warn --write src tests *.ts
 	$(MAKE) --no-print-directory openapi docs
 
-openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its copy in 3.0.3, asyncapi.json, and the generated files of sdk
+openapi: setup-python ## Regenerate openapi/openapi.json, its OpenAPI 3.0.3 copy, asyncapi.json and the generated SDK files
 	UPDATE=1 $(CARGO) test --locked --workspace --lib the_committed_documents_are_current
 	"$(TIDEGATE_VENV)/bin/python" openapi/downconvert.py openapi/openapi.json > openapi/openapi-3.0.3.json.new
 	mv openapi/openapi-3.0.3.json.new openapi/openapi-3.0.3.json
 	"$(TIDEGATE_VENV)/bin/python" sdk/generate.py
 
-clients: setup-tools ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
+clients: setup-tools ## Generate TypeScript, Python, Go and Java clients from the OpenAPI document into target/clients (URL=http://… tests them against a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
-docs: setup ## Write the guide's tables from the code
+docs: setup ## Regenerate the guide's tables from the code
 	UPDATE=1 $(CARGO) test --locked --workspace --test suite --test embedded -- tables:: a_rule_for_scoped_tokens
 
-site: ## Build the guide and the other documents into a site with search, and check its links (target/site; REPOSITORY_URL=… links to the sources)
+site: ## Build the searchable documentation site and check its links (target/site; REPOSITORY_URL=… links to the sources)
 	@.ci/setup mdbook
 	@docs/site.py $(TARGET)/site
 
-faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, transactions, queues, bank, crash, chaos or churn; WHAT=help lists their settings)
+faults: faults/$(or $(WHAT),cluster) ## Run a long fault-injection test (WHAT=cluster, transactions, queues, bank, crash, chaos or churn; WHAT=help lists their settings)
 
-bench: bench/$(or $(WHAT),node) ## Measure a node, and write docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
+bench: bench/$(or $(WHAT),node) ## Benchmark a node and update docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
 
 # `make bench WHAT=live` makes the target bench/live. A WHAT without a target lists the choices.
 test/% faults/% bench/%:
@@ -123,120 +123,120 @@ test/% faults/% bench/%:
 	@sed -nE 's|^$(@D)/([a-z-]+):[^#]*## |\1\t|p' $(MAKEFILE_LIST) | expand -t 15
 	@[ "$*" = help ]
 
-test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=a filter)
-	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (7 minutes on two slow cores); then they run for 11 to 18" >&2
+test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=test-name-filter)
+	@compgen -G "$(BIN)/deps/suite-*" > /dev/null || echo "test: compiling the tests, once (7 minutes on two slow cores); then they run for 11 to 18 minutes" >&2
 	@$(TESTS) $(ARGS)
 
 test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
 	@$(CONSOLE_TEST) $(ARGS)
 
-faults/cluster: harness ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
+faults/cluster: harness ## Kill, pause and isolate the controller and other nodes, and verify every failover and record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
 	@exec $(BIN)/harness faults $(ARGS)
 
 faults/transactions: harness ## Run transactions and every kind of reader under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill,clock-jump HOLD=15 ACCOUNTS=1 KEEP=1; KAFKA=1 adds Java and librdkafka clients)
 	@$(if $(filter 1,$(KAFKA)),.ci/setup kafka && tests/clients/kafka/clients/install.sh python)
 	@exec $(BIN)/harness faults transactions
 
-faults/queues: setup-python harness ## Run the workers of queues under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill KEEP=1). ARGS="flights stuck delayed outage" runs these instead (DATA=path/to/flights.csv.zip WORKERS=50 RECORDS=1000000 MINUTES=10)
+faults/queues: setup-python harness ## Run queue workers under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill KEEP=1). ARGS="flights stuck delayed outage" runs these instead (DATA=path/to/flights.csv.zip WORKERS=50 RECORDS=1000000 MINUTES=10)
 	@exec $(BIN)/harness faults $(or $(ARGS),queues)
 
-faults/bank: setup-python harness ## Let workers book transfers while they and the nodes are killed, and check the books (DATA=path/to/flights.csv.zip WORKER_KILLS=100 NODE_KILLS=20 SEED=n)
+faults/bank: setup-python harness ## Process bank transfers while workers and nodes are killed, and verify the ledger (DATA=path/to/flights.csv.zip WORKER_KILLS=100 NODE_KILLS=20 SEED=n)
 	@exec $(BIN)/harness faults bank
 
-faults/crash: node ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
+faults/crash: node ## Run random operations on a simulated faulty disk (SEED=n is the first seed; SECONDS_EACH=60, or 0 to run until a failure), crash at every write, and kill nodes
 	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(TESTS) history:: --nocapture
 	TEST_LONG=1 $(TESTS) crash
 
-faults/chaos: setup-python harness ## Send records over a bad network to a node that is killed again and again, and check that each is there once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
+faults/chaos: setup-python harness ## Produce over a faulty network to a node that is killed repeatedly, and check that each record is stored exactly once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
 
-faults/churn: setup-python harness ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
+faults/churn: setup-python harness ## Add and remove group members while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness churn
 
-bench/node: benches ## Measure a node beside its limits, and write docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
+bench/node: benches ## Compare a node with the HTTP and disk baselines, and update docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
 	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
 
-bench/kafka: benches ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
+bench/kafka: benches ## Download Kafka and compare Tidegate with it (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
 
-bench/kafka-protocol: node ## Measure beside Kafka with Kafka's own tools on both sides (ARGS="--nodes 1 --partitions 1000 --bytes 100", or --help)
+bench/kafka-protocol: node ## Compare Tidegate with Kafka, using Kafka's own tools for both (ARGS="--nodes 1 --partitions 1000 --bytes 100", or --help)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka_protocol.py $(BIN)/tidegate $(ARGS)
 
-bench/latency: node ## Measure latency at a fixed rate beside Kafka, with retention and compaction (ARGS="--minutes 10 --plot docs/latency.svg")
+bench/latency: node ## Compare latency with Kafka's at a fixed rate, while retention and compaction run (ARGS="--minutes 10 --plot docs/latency.svg")
 	@.ci/setup kafka
 	@exec tests/benches/scripts/latency.py $(BIN)/tidegate $(ARGS)
 
-bench/queues: benches ## Measure workers beside Kafka's share groups and NATS JetStream; needs nats-server (ARGS="--rounds 3")
+bench/queues: benches ## Compare queues with Kafka's share groups and NATS JetStream; needs nats-server (ARGS="--rounds 3")
 	@.ci/setup kafka
 	@exec tests/benches/scripts/queues.py $(BIN) $(ARGS)
 
-bench/sdk: setup-test node ## Measure the clients in Python and TypeScript beside kafka-python and kafkajs (ARGS="--rounds 5")
+bench/sdk: setup-test node ## Compare the Python and TypeScript clients with kafka-python and kafkajs (ARGS="--rounds 5")
 	@$(WITH_NODEJS) tests/benches/scripts/sdk.py $(BIN)/tidegate $(ARGS)
 
-bench/pipelines: node ## Measure the flight board and the CDC example beside Kafka (ARGS="--rounds 3")
+bench/pipelines: node ## Compare the flight board and CDC examples on Tidegate and on Kafka (ARGS="--rounds 3")
 	@.ci/setup kafka examples
 	@exec tests/benches/scripts/pipelines.py $(BIN)/tidegate $(ARGS)
 
-bench/commits: node ## Measure transactions beside Kafka and a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
+bench/commits: node ## Compare transactions with Kafka's and with a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/commits.py $(BIN)/tidegate $(ARGS)
 
-bench/aborts: node ## Measure memory, starts and fetches with many transactions (ABORTED=1000000 OPEN=10000)
+bench/aborts: node ## Measure memory, startup time and fetches with many aborted or open transactions (ABORTED=1000000 OPEN=10000)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/aborts.py $(BIN)/tidegate
 
-bench/instructions: node ## Count the instructions of requests beside an earlier build; needs valgrind (BASELINE=path)
+bench/instructions: node ## Compare CPU instructions per request with an earlier build; needs valgrind (BASELINE=path)
 	@exec tests/benches/scripts/instructions.py $(BIN)/tidegate $(BASELINE)
 
 bench/produce-cost: benches ## Count instructions, allocations and calls of one produce by layer; needs valgrind (PEER=path)
 	@exec tests/benches/scripts/produce_cost.py $(BIN) $(PEER)
 
-bench/baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
+bench/baseline: node ## Compare produces and fetches on three nodes with an earlier build (BASELINE=path ROUNDS=6)
 	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
 
-bench/micro: node ## Measure filters, groups, waiting polls and new partitions beside an earlier build (BASELINE=path FLIGHTS=path/to/flights.csv.zip ARGS="filters --rounds 5")
+bench/micro: node ## Compare micro-benchmarks of filters, groups, long polls and partition creation with an earlier build (BASELINE=path FLIGHTS=path/to/flights.csv.zip ARGS="filters --rounds 5")
 	@ulimit -n hard; exec tests/benches/scripts/micro.py $(BIN)/tidegate $(BASELINE) --flights "$(FLIGHTS)" $(ARGS)
 
-bench/backup: node ## Measure backup and restore beside an earlier build (BASELINE=path MIB=512 ROUNDS=5)
+bench/backup: node ## Compare backup and restore with an earlier build (BASELINE=path MIB=512 ROUNDS=5)
 	@exec tests/benches/scripts/backup.py $(BIN)/tidegate $(BASELINE)
 
-bench/replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
+bench/replicas: node ## Compare one replica with three, and measure forwarded requests (ROUNDS=2)
 	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
 
-bench/overload: node ## Overload three nodes with producers, slow readers and a hanging endpoint, and restart one (ARGS="--seconds 300 --factor 5")
+bench/overload: node ## Overload three nodes with producers, slow readers and a hanging endpoint, and restart one node (ARGS="--seconds 300 --factor 5")
 	@ulimit -n hard; exec tests/benches/scripts/overload.py $(BIN)/tidegate $(ARGS)
 
 bench/failover: node ## Measure a failover while 5,000 partitions are created or deleted (ARGS="--rounds 5 --kill-controller")
 	@exec tests/benches/scripts/failover.py $(BIN)/tidegate $(ARGS)
 
-bench/rebalance: node ## Measure produces while three nodes become five, and three again (ARGS="--rounds 3 --throttle 32MiB")
+bench/rebalance: node ## Measure produces while a cluster grows from three nodes to five and shrinks back (ARGS="--rounds 3 --throttle 32MiB")
 	@exec tests/benches/scripts/rebalance.py $(BIN)/tidegate $(ARGS)
 
 bench/accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
 	@exec tests/benches/scripts/accounts.sh $(BIN)/tidegate
 
-bench/tls: node ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
+bench/tls: node ## Compare a large read of stored batches over plain HTTP, which uses sendfile, and over TLS (MIB=512 READS=8 ROUNDS=3)
 	@exec tests/benches/scripts/tls.sh $(BIN)/tidegate
 
 bench/journal: node ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
 	@exec tests/benches/scripts/journal.sh $(BIN)/tidegate
 
-bench/journal-nodes: node ## Measure the journal in a cluster and at a start (ARGS="replicas start")
+bench/journal-nodes: node ## Measure the journal, a write-ahead log, in a cluster and at startup (ARGS="replicas start")
 	@exec tests/benches/scripts/journal-nodes.sh $(BIN)/tidegate $(ARGS)
 
 bench/groups: benches ## Measure joining, rebalancing, commits and idle members
 	@ulimit -n hard; exec $(BIN)/bench groups
 
-bench/controller: setup ## Measure the metadata of 100 nodes with up to a million partitions
+bench/controller: setup ## Measure metadata operations for 100 nodes and up to a million partitions
 	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
 	@exec $(BIN)/bench controller
 
-bench/live: benches ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
+bench/live: benches ## Compare live streams with a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
 	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
 
-bench/console: node ## Measure the console: first paint, searches, 10,000 topics, the tail (FLIGHTS as above, TAIL_SECONDS=600)
+bench/console: node ## Measure the console: first paint, searches, 10,000 topics and the live tail (FLIGHTS=path/to/flights.csv.zip TAIL_SECONDS=600)
 	@BENCH=1 $(CONSOLE_TEST) $(ARGS)
 
 # The parts of `make test-outside` that tests/outside/run leaves to make.
@@ -263,15 +263,15 @@ outside/stream-clients: node ## Follow a topic over restarts with six WebSocket 
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/streams/run.sh $(BIN)/tidegate
 
-outside/identity-providers: node ## Try Keycloak and oidc-provider, with a key rotation and an outage
+outside/identity-providers: node ## Test with Keycloak and oidc-provider, including a key rotation and an outage
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/identity-providers/run.sh $(BIN)/tidegate
 
-outside/production: node ## Follow the pages for a production cluster on machines made of namespaces, and test the alerts (needs root)
+outside/production: node ## Run the production guide on machines simulated with namespaces, and test the alerts (needs root)
 	@.ci/setup prometheus
 	tests/outside/production.py $(BIN)/tidegate
 
-outside/kubernetes: node ## Follow the page for Kubernetes on a real control plane, and lint the chart and the workflow (needs root)
+outside/kubernetes: node ## Run the Kubernetes guide on a real control plane, and lint the chart and the workflow (needs root)
 	@.ci/setup kubernetes
 	tests/outside/kubernetes.py $(BIN)/tidegate
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the types and the calls of the SDKs from openapi.json. With --check it fails if a file would change.
+"""Generates the SDKs' types and API methods from openapi.json. With --check it fails if a file would change.
 
 The output has no code for single fields: types exist only for the type checker, and each call is a row of a table.
 A schema that these few rules cannot express is an error.
@@ -17,9 +17,9 @@ DOCUMENT = json.loads((HERE / "../openapi/openapi.json").read_text())
 SCHEMAS = DOCUMENT["components"]["schemas"]
 NOTICE = "Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`."
 
-# Their answers do not end. The clients have `follow` for them.
+# These responses are endless streams, which the clients read with `follow`.
 STREAMS = {"followTopic", "openSocket"}
-# A second attempt of these does no harm, although they have no Idempotency-Key.
+# These operations are safe to retry, although they have no Idempotency-Key.
 REPEATABLE_POSTS = set("""
     abortTransaction checkAcl commitTransaction createToken discardDeadLetters drainNode exportAccounts fetchPartitions
     heartbeat importAccounts initProducer leaveGroupByPost planReassignment pollGroup redriveDeadLetters searchTopic
@@ -59,8 +59,8 @@ def read_operations():
                 continue
 
             body_type, body = next(iter(given.get("requestBody", {}).get("content", {}).items()), (None, None))
-            successes = [answer for status, answer in given["responses"].items() if status.startswith("2")]
-            contents = [pair for answer in successes for pair in answer.get("content", {}).items()]
+            successes = [response for status, response in given["responses"].items() if status.startswith("2")]
+            contents = [pair for response in successes for pair in response.get("content", {}).items()]
             result_type, result = next(iter(contents), (None, None))
             yield Operation(
                 name=given["operationId"],
@@ -72,12 +72,12 @@ def read_operations():
                 body=body and body["schema"],
                 result=result and result["schema"],
                 is_json=result_type == "application/json",
-                may_be_empty=any("content" not in answer for answer in successes),
+                may_be_empty=any("content" not in response for response in successes),
             )
 
 
 def type_of(schema, words):
-    """A type in the language that has these words."""
+    """Renders a schema as a type. `words` holds the target language's type names."""
     if unknown := {"oneOf", "anyOf", "allOf", "properties", "prefixItems"} & schema.keys():
         sys.exit(f"sdk/generate.py does not know {unknown} in {schema}")
     if "$ref" in schema:
@@ -95,7 +95,7 @@ def type_of(schema, words):
 
 
 def reached(start):
-    """The schemas that some others refer to, with these."""
+    """All schemas that `start` refers to, directly or indirectly."""
     names = set()
     waiting = [start]
     while waiting:
@@ -184,7 +184,7 @@ def python_call(operation, is_async):
 
 
 def python_calls():
-    yield f'"""The calls of the API. {NOTICE}"""\n'
+    yield f'"""The operations of the API. {NOTICE}"""\n'
     yield "from collections.abc import Awaitable, Callable\nfrom typing import Any, Literal\n"
     yield "from . import types\nfrom ._transport import Call, Operation\n"
     yield "OPERATIONS = {"
@@ -193,7 +193,7 @@ def python_calls():
     yield "}"
 
     for name, result, is_async in [("Api", "Any", False), ("AsyncApi", "Awaitable[Any]", True)]:
-        yield f'\n\nclass {name}:\n    """One method for each operation. It returns the body of the answer, or raises."""\n'
+        yield f'\n\nclass {name}:\n    """One method for each operation. Each returns the response body or raises an error."""\n'
         yield f"    def __init__(self, send: Callable[[Call], {result}]) -> None:\n        self._send = send"
         for operation in OPERATIONS:
             yield from python_call(operation, is_async)
@@ -224,9 +224,9 @@ def typescript_calls():
         fields = "; ".join(f"'{it['name']}'{'?' * (not it.get('required'))}: {kind(it['schema'])}" for it in parameters)
         return [f"{name}{'?' * (not any(it.get('required') for it in parameters))}: {{ {fields} }}"] * bool(parameters)
 
-    yield f"// The calls of the API. {NOTICE}\n"
+    yield f"// The operations of the API. {NOTICE}\n"
     yield "import type { CallOptions, Operation } from './operation.js';\nimport type * as types from './types.js';\n"
-    yield "/** One function for each operation. It returns the body of the answer, or throws. */\nexport interface Api {"
+    yield "/** One function for each operation. Each returns the response body or throws an error. */\nexport interface Api {"
     for it in OPERATIONS:
         parts = group(it, "path", "path") + group(it, "query", "query") + group(it, "header", "headers")
         if it.body:

@@ -1,10 +1,10 @@
 //! The HTTP server, and the routes that carry records. The crate `tidegate-admin` adds the other routes.
 //!
-//! Handlers turn requests into calls of [`tidegate_cluster::Gateway`], and results into responses. This crate knows no
-//! files and no leaders.
+//! Handlers turn requests into calls to [`tidegate_cluster::Gateway`], and results into responses. This crate does not
+//! deal with log files or partition leadership.
 //!
-//! **The status is the outcome.** 2xx means that the request was carried out completely. Every other response is a
-//! problem that says whether repeating the request can help and whether it may have changed something.
+//! **The status code reports the outcome.** 2xx means that the request was carried out completely. Every other response
+//! is a problem (RFC 9457) that says whether a retry can help and whether the request may have changed something.
 //!
 //! ```text
 //!   tidegate_listener ── connection ── middleware ── routes ── tidegate_cluster::Gateway
@@ -13,28 +13,28 @@
 //!                        and slow ones problems      resource
 //! ```
 //!
-//! Each module uses only those below it.
+//! Each module depends only on the modules listed below it.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`routes`] | handlers, each with its entry in the OpenAPI document |
-//! | [`middleware`] | what applies to every request and response |
+//! | [`middleware`] | processing common to all requests and responses |
 //! | [`socket`] | the WebSocket protocol |
-//! | [`live`] | following logs: positions, shared encoding, frames |
+//! | [`live`] | live subscriptions: positions, shared encoding, frames |
 //! | [`push`] | queues that send their records to an endpoint |
 //! | [`search`] | searching all partitions of a topic, in either direction |
-//! | [`produce`] | what produces over HTTP and on a socket share: submitting, responses, problems, hints |
+//! | [`produce`] | produce code shared by HTTP and WebSocket: submitting, responses, problems, hints |
 //! | [`schemas`] | JSON types that routes and frames share |
-//! | [`peer`] | calls between nodes: their listener and their transport |
-//! | [`connection`] | one HTTP connection: time limits, files among its bytes, upgrades |
+//! | [`peer`] | requests between nodes: the listener and the transport |
+//! | [`connection`] | one HTTP connection: timeouts, `sendfile`, upgrades |
 //! | [`response`] | writing responses: JSON, bodies that count in the memory limit, stored batches |
 //! | [`records`] | reading and writing records as JSON, as raw values and as events |
 //! | [`filter`] | selecting records by key, headers, text and expression |
 //! | [`request`] | reading paths, queries and bodies |
-//! | [`auth`] | credentials in requests, the right that each route needs, quotas of bodies |
+//! | [`auth`] | credentials in requests, the permission that each route needs, byte quotas |
 //! | [`state`] | the configuration, and the gateway of a request |
 //! | [`proxies`] | the client's address behind trusted proxies |
-//! | [`mod@operation_list`] | the list of a document's operations |
+//! | [`mod@operation_list`] | the operations in an OpenAPI document |
 //! | [`error`] | problems, and the status of each error code |
 //! | [`headers`] | names of headers and media types |
 
@@ -88,9 +88,9 @@ pub use tidegate_listener::tls;
 /// The routes that are not on the data path.
 #[derive(Default)]
 pub struct AdminRoutes {
-    /// Those with an entry in the OpenAPI document.
+    /// The routes that appear in the OpenAPI document.
     pub documented: OpenApiRouter<ApiState>,
-    /// The pages for people.
+    /// The web pages, such as the console and the API documentation.
     pub pages: Router<ApiState>,
 }
 
@@ -100,7 +100,7 @@ impl fmt::Debug for AdminRoutes {
     }
 }
 
-/// The server of all routes, with the middleware around them.
+/// Builds the HTTP server from all routes and the middleware.
 fn http_server(state: &ApiState, admin: AdminRoutes) -> HttpServer {
     let (routes, document) = routes::router().merge(admin.documented).split_for_parts();
     let layer = MiddlewareLayer::new(state, &document);
@@ -120,8 +120,8 @@ fn http_server(state: &ApiState, admin: AdminRoutes) -> HttpServer {
         })
         .method_not_allowed_fallback(move |path: MatchedPath| {
             let detail = match methods.get(path.as_str()) {
-                Some(methods) => format!("the path takes {}", methods.join(", ")),
-                None => "the path takes other methods: see Allow".to_owned(),
+                Some(methods) => format!("this path accepts only {}", methods.join(", ")),
+                None => "wrong method; see the Allow header".to_owned(),
             };
             std::future::ready(ApiError::new(ErrorCode::MethodNotAllowed, detail))
         })
@@ -150,7 +150,7 @@ async fn serve_until(listener: TcpListener, state: ApiState, admin: AdminRoutes,
     let server = Arc::new(http_server(&state, admin));
     let config = ListenerConfig {
         connections: state.connection_limit(),
-        // A handshake would cost what the limit is meant to save.
+        // With TLS, send no response: the handshake would use the resources that the connection limit protects.
         refusal: if state.config().tls.is_some() { None } else { Some(connection::refusal) },
         open: metrics::gauge!("tidegate_connections"),
         refused: metrics::counter!("tidegate_connections_refused_total"),

@@ -1,4 +1,4 @@
-//! Lists the operations of an OpenAPI document. The rules of access and the metrics of requests are made from the list.
+//! Lists the operations in an OpenAPI document. Access rules and request metrics are built from this list.
 
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::path::Operation;
@@ -28,7 +28,7 @@ pub(crate) fn endpoints(document: &OpenApi) -> Vec<Endpoint<'_>> {
     all
 }
 
-/// The operations of `openapi/openapi.json`, which also has those of `tidegate-admin`. They have only their ids.
+/// The operations in `openapi/openapi.json`, including the ones in `tidegate-admin`. Only their ids are filled in.
 #[cfg(test)]
 pub(crate) fn committed_document() -> OpenApi {
     use utoipa::openapi::path::OperationBuilder;

@@ -1,7 +1,7 @@
 //! Finds the address of a client behind trusted proxies.
 //!
-//! Each proxy appends the address of its own client to `X-Forwarded-For`. A client can send that header too. So the
-//! node reads it from the end, and believes an entry only if a trusted proxy has appended it.
+//! Each proxy appends its own client's address to `X-Forwarded-For`. Because a client can send that header too, the
+//! node reads it from the end and trusts an entry only if a trusted proxy appended it.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,11 +10,11 @@ use ipnet::IpNet;
 
 use crate::error::ApiError;
 
-/// No other header counts. A proxy passes on those that it does not set, such as `Forwarded`, as the client has sent
-/// them.
+/// The only header from which the client's address is read. Others, such as `Forwarded`, could be forged by a client,
+/// because a proxy passes on headers that it does not set.
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
-/// The networks of the proxies whose `X-Forwarded-For` is believed.
+/// The networks of the proxies whose `X-Forwarded-For` is trusted.
 #[derive(Debug, Clone, Default)]
 pub struct TrustedProxies(Vec<IpNet>);
 
@@ -27,7 +27,7 @@ impl TrustedProxies {
         let read = |text: &str| match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
             Err(_) => Err(format!("'{text}' is not an IP address or a network such as 10.0.0.0/24")),
             Ok(network) if network.prefix_len() == 0 => {
-                Err(format!("'{text}' would let every client choose its address"))
+                Err(format!("'{text}' would let every client choose its address; list only the proxies' networks"))
             }
             Ok(network) if network.addr() != network.addr().to_canonical() => {
                 Err(format!("'{text}' must be written as IPv4"))
@@ -41,12 +41,12 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// The client of a request that has come from `peer`: the nearest address that is no trusted proxy, or else the
-    /// farthest.
+    /// Returns the client address of a request from `peer`: the nearest hop that is not a trusted proxy, or the
+    /// farthest hop if all are trusted.
     ///
     /// # Errors
-    /// 400 `malformed-header` if a trusted proxy has appended no address. The proxy's own address might have more
-    /// rights than the client.
+    /// 400 `malformed-header` if a trusted proxy appended no address. The proxy's own address is not used instead,
+    /// because it might have more permissions than the client.
     pub(crate) fn client_of(&self, peer: IpAddr, headers: &HeaderMap) -> Result<IpAddr, ApiError> {
         if !self.contains(peer) {
             return Ok(peer);
@@ -70,7 +70,7 @@ impl TrustedProxies {
     }
 }
 
-/// Some load balancers add the client's port.
+/// Parses one `X-Forwarded-For` entry, ignoring the port that some load balancers add.
 fn read_address(entry: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(entry.trim_ascii()).ok()?;
     let address = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
@@ -81,7 +81,7 @@ fn read_address(entry: &[u8]) -> Option<IpAddr> {
 mod tests {
     use super::*;
 
-    /// Nothing that the client has written counts.
+    /// Entries supplied by the client are ignored.
     #[test]
     fn only_entries_of_trusted_proxies_count() {
         let proxies = TrustedProxies::parse(&["10.0.0.0/24", "fd00::1"]).unwrap();

@@ -19,11 +19,11 @@ use tidegate_types::{Clock, ErrorCode, Limits};
 use crate::error::ApiError;
 use crate::proxies::TrustedProxies;
 
-/// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway. The
-/// queues are those that the node coordinates.
+/// A function that renders the Prometheus metrics page. It gets the `Gateway` (`None` during startup), consumer group
+/// statistics, and the queues that this node coordinates.
 pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats, &[QueueOverview]) -> String + Send + Sync>;
 
-/// The configuration of a node that needs credentials.
+/// The HTTP authentication settings of a node that requires credentials.
 #[derive(Debug, Clone)]
 pub struct AuthConfig {
     /// The name of the cookie that holds a token.
@@ -31,32 +31,33 @@ pub struct AuthConfig {
     /// Other sites whose pages may use the credentials that browsers add by themselves: the cookie, `Basic` and
     /// certificates.
     pub cookie_origins: Vec<String>,
-    /// The proxies that name the address of their client.
+    /// The proxies that are trusted to report their client's address.
     pub trusted_proxies: TrustedProxies,
 }
 
 /// Configuration of the API.
 #[derive(Clone)]
 pub struct ApiConfig {
-    /// Limits on what clients send and hold.
+    /// Limits on clients' requests and resource use.
     pub limits: Limits,
-    /// `None` if the node needs no credentials. Then every caller may do everything.
+    /// The authentication settings; `None` if authentication is off, so that every caller may do everything.
     pub auth: Option<AuthConfig>,
     /// The identity providers whose JWTs are accepted, if there are any.
     pub issuers: Option<Arc<Issuers>>,
-    /// Other sites whose pages may call the node (`https://app.example.com`); `*` allows all. If empty, CORS is off.
+    /// Other origins whose pages may send requests to the node (`https://app.example.com`); `*` allows all. If empty,
+    /// CORS is off.
     pub cors_origins: Vec<String>,
     /// The addresses (`host:port`) that clients are told to use.
     pub own_hosts: Vec<String>,
-    /// The addresses on which the node's other listeners are bound. No queue pushes to them.
+    /// The addresses of the node's other listeners, which are forbidden as a queue's push endpoint.
     pub other_listeners: Vec<String>,
-    /// Other names by which the node may be called: `log.example.com`, `*.example.com` for all names below it, `*` for
-    /// every name.
+    /// Additional accepted `Host` names: `log.example.com`, `*.example.com` for all its subdomains, or `*` for any
+    /// name.
     pub allowed_hosts: Vec<String>,
     /// Whether the listener is on loopback. Then names of private networks are not accepted as `Host`.
     pub loopback: bool,
     /// Whether clients reach the node on loopback although it listens elsewhere, as in a container whose port is
-    /// published on 127.0.0.1. Then names without a dot are accepted as well, because only private networks have them.
+    /// published on 127.0.0.1. `Host` names without a dot are then accepted, because only private networks have them.
     pub published_on_loopback: bool,
     /// The TLS of the listener; if `None`, it speaks plain HTTP.
     pub tls: Option<Tls>,
@@ -115,12 +116,12 @@ pub struct ApiState {
     pub(crate) waiting_bodies: Option<WaitingBodies>,
 }
 
-/// Limits the bodies of one HTTP/2 connection that wait for memory. Their unread bytes must not fill its flow-control
-/// window, because the bodies that have memory could then not be completed.
+/// Limits how many request bodies on one HTTP/2 connection may wait for memory. Without this limit, their unread bytes
+/// could fill the connection's flow-control window and block the bodies that already have memory.
 #[derive(Debug, Clone)]
 pub(crate) struct WaitingBodies(pub(crate) tidegate_cluster::Limit);
 
-/// Handlers take the state as an argument. The state in axum's `State` has no caller.
+/// Extracts the state together with the request's authenticated caller, which axum's `State` extractor would omit.
 impl FromRequestParts<Self> for ApiState {
     type Rejection = Infallible;
 
@@ -134,13 +135,13 @@ struct Inner {
     config: ApiConfig,
     connections: Limit,
     gateway: OnceLock<Gateway>,
-    /// What the start waits for, if that is something outside the node.
+    /// The external condition that startup is waiting for, if any.
     waits_for: Mutex<Option<String>>,
     closing: AtomicBool,
 }
 
 impl ApiState {
-    /// The state of a node that is starting: all routes but health, metrics and documentation answer 503 `starting`.
+    /// Creates the state of a starting node. All routes except health, metrics and documentation return 503 `starting`.
     pub fn new(config: ApiConfig) -> Self {
         Self {
             inner: Arc::new(Inner {
@@ -160,7 +161,8 @@ impl ApiState {
         self.inner.connections.clone()
     }
 
-    /// The state with the caller of a request, if that has one. Extractors get the state without a caller.
+    /// Returns the state with the request's authenticated caller attached, if any. Extractors need this because axum
+    /// gives them only the shared state.
     pub(crate) fn of_request(&self, parts: &Parts) -> Self {
         Self { waiting_bodies: parts.extensions.get().cloned(), ..parts.extensions.get().unwrap_or(self).clone() }
     }
@@ -170,7 +172,7 @@ impl ApiState {
         Self { caller, ..self }
     }
 
-    /// Ends the start. From now on requests are processed. `gateway` belongs to a trusted caller.
+    /// Marks startup as complete, so that requests are processed. `gateway` must be one that skips permission checks.
     ///
     /// # Panics
     /// If it is called twice.
@@ -178,7 +180,7 @@ impl ApiState {
         assert!(self.inner.gateway.set(gateway).is_ok(), "the gateway is set once");
     }
 
-    /// The gateway of the request's caller.
+    /// Returns the `Gateway` that performs operations with the permissions of the request's caller.
     ///
     /// # Errors
     /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown, 401 `unauthenticated` without
@@ -188,7 +190,7 @@ impl ApiState {
         self.gateway_of_admitted()
     }
 
-    /// The caller's gateway for a request that was accepted before a shutdown. Such requests are completed.
+    /// Like `gateway`, but also succeeds during a shutdown, so that requests that were already accepted can complete.
     ///
     /// # Errors
     /// 503 `starting` before [`ApiState::set_gateway`], 401 `unauthenticated` without a caller.
@@ -200,7 +202,7 @@ impl ApiState {
         }
     }
 
-    /// The trusted gateway, for the node's own concerns: its health, its memory, verifying credentials.
+    /// Returns the `Gateway` that skips permission checks, for the node's own work such as verifying credentials.
     ///
     /// # Errors
     /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown.
@@ -212,7 +214,7 @@ impl ApiState {
         Ok(gateway)
     }
 
-    /// As [`ApiState::node`], also during a shutdown.
+    /// Returns the `Gateway` that skips permission checks. Unlike [`ApiState::node`], it also succeeds during shutdown.
     pub(crate) fn node_of_admitted(&self) -> Result<&Gateway, ApiError> {
         self.inner.gateway.get().ok_or_else(|| {
             let reason = self.inner.waits_for.lock();
@@ -221,27 +223,26 @@ impl ApiState {
         })
     }
 
-    /// The trusted gateway; `None` while the node starts.
+    /// Returns the `Gateway` that skips permission checks; `None` while the node is starting.
     pub fn started(&self) -> Option<&Gateway> {
         self.inner.gateway.get()
     }
 
-    /// Sets the reason that 503 `starting` gives.
+    /// Records what startup is waiting for, which is shown in 503 `starting` responses.
     pub fn set_waiting(&self, reason: Option<String>) {
         *self.inner.waits_for.lock() = reason;
     }
 
-    /// Limits on what clients send and hold.
+    /// Limits on clients' requests and resource use.
     pub fn limits(&self) -> &Limits {
         &self.inner.config.limits
     }
 
-    /// The configuration of the API.
     pub fn config(&self) -> &ApiConfig {
         &self.inner.config
     }
 
-    /// From now on each response closes its connection.
+    /// Makes every later response close its connection.
     pub(crate) fn close_connections(&self) {
         self.inner.closing.store(true, Ordering::Relaxed);
     }

@@ -1,4 +1,5 @@
-//! Encodes records as stored batches, and decodes them. The server stores and returns their bytes unchanged.
+//! Encodes and decodes stored batches: record batches in the binary format that the server stores and returns
+//! unchanged.
 
 use bytes::Bytes;
 use tidegate_types::record::Header as BorrowedHeader;
@@ -7,13 +8,14 @@ use tidegate_types::{BatchBuilder, Codec, Encoding, Limits, RecordSetBuilder, St
 use crate::error::Error;
 use crate::record::{NewRecord, Value};
 
-/// The media type of stored batches: record batches of version 2, one after the other.
+/// The media type for a sequence of binary record batches (Kafka's format version 2), as the server stores them.
 pub const MEDIA_TYPE: &str = "application/vnd.tidegate.batches";
 
-/// Encodes `records` as one batch. Each record needs a timestamp.
+/// Encodes `records` as one record batch. Each record needs a timestamp.
 ///
 /// # Errors
-/// [`Error::Input`] without records, for a record without a timestamp, or if a limit is exceeded.
+/// [`Error::Input`] if `records` is empty, if a record has no timestamp, or if the records exceed the server's default
+/// limits for one record or one request.
 pub fn encode(records: &[NewRecord], codec: Codec) -> Result<Bytes, Error> {
     let limits = Limits::default();
     let mut set = RecordSetBuilder::with_capacity(&limits, records.len(), 0);
@@ -35,10 +37,13 @@ pub fn encode(records: &[NewRecord], codec: Codec) -> Result<Bytes, Error> {
     }
     let set = set.finish();
     if set.is_empty() {
-        return Err(Error::Input("a batch has at least one record".to_owned()));
+        return Err(Error::Input("a batch needs at least one record".to_owned()));
     }
     if set.bytes() > limits.body_bytes {
-        return Err(Error::Input(format!("the records have up to {} bytes, more than a body may have", set.bytes())));
+        return Err(Error::Input(format!(
+            "the records take up to {} bytes, too many for one request; encode fewer records per batch",
+            set.bytes()
+        )));
     }
     let mut batch = BatchBuilder::with_capacity(set.bytes());
     batch.push(&set);
@@ -56,7 +61,7 @@ pub(crate) fn encoding(value: &Value) -> Encoding {
 }
 
 /// Validates a fetched batch and calls `each` for its records from offset `start` on. The first batch of a fetch may
-/// begin before it.
+/// begin before `start`.
 ///
 /// # Errors
 /// [`Error::BadResponse`] if the batch is damaged.

@@ -1,5 +1,5 @@
-//! The client: its servers, the credentials and headers of its requests, and its time limit. Calls are in the modules
-//! of their subjects.
+//! The client and its builder, which sets the servers, credentials, headers and timeout. The client's request methods
+//! are defined in other modules, by subject.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::transport::headers::RequestHeaders;
 use crate::transport::routing::Router;
 use crate::transport::tls;
 
-/// The default time limit of a call. A long poll takes at most 55 s.
+/// The default request timeout. It leaves room for a long poll, which takes at most 55 s.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);
 /// The default lifetime of the tokens that a password is exchanged for.
 const TOKEN_LIFETIME_DEFAULT: Duration = Duration::from_secs(600);
@@ -42,7 +42,7 @@ pub struct ClientBuilder {
     rack: Option<String>,
 }
 
-/// Where tokens come from.
+/// How the client obtains bearer tokens: from a token source, or in exchange for a password.
 #[derive(Debug, Clone)]
 enum Tokens {
     Source(TokenSource),
@@ -52,9 +52,9 @@ enum Tokens {
 /// How to reach the first server of a client, for programs that open connections of their own.
 #[derive(Debug, Clone)]
 pub struct Endpoint {
-    /// The server's address. Its path is the prefix of all paths.
+    /// The server's base URL. If it has a path, that path is prepended to every request path.
     pub url: Url,
-    /// The headers of all requests, without the token of a source.
+    /// The headers to send with every request. A token from a token source is not included.
     pub headers: HeaderMap,
     /// The configuration of TLS, with HTTP/1.1 as its only protocol; `None` for `http://`.
     pub tls: Option<Arc<rustls::ClientConfig>>,
@@ -78,16 +78,17 @@ impl ClientBuilder {
     }
 
     /// Sets the certificate authorities that `https://` servers are checked against, in PEM format, instead of the
-    /// system's. A server's own certificate is accepted, too.
+    /// system's. You can also pass a server's own certificate to trust it directly.
     #[must_use]
     pub fn authorities(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.certificates.authorities = Some(pem.into());
         self
     }
 
-    /// Sets the certificate that the client shows to `https://` servers: its chain and its private key, in PEM format.
+    /// Sets the certificate that the client presents to `https://` servers: its chain and its private key, in PEM
+    /// format.
     ///
-    /// If a server refuses it, calls fail with the problem [`tls::CLIENT_CERTIFICATE_REFUSED`].
+    /// If a server rejects it, requests fail with the problem [`tls::CLIENT_CERTIFICATE_REFUSED`].
     #[must_use]
     pub fn certificate(mut self, chain: impl Into<Vec<u8>>, key: impl AsRef<[u8]>) -> Self {
         let key = String::from_utf8_lossy(key.as_ref()).into_owned().into();
@@ -95,31 +96,32 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the source of the tokens of all requests and sockets. It replaces a password and a header `Authorization`.
+    /// Sets the token source for all requests and sockets. It overrides a password and an `Authorization` header.
     ///
-    /// The client asks for a new token before the old one ends. After a 401 it asks, too, and repeats the call once.
+    /// The client gets a new token before the old one expires. After a 401 response, it also gets a new token and
+    /// retries the request once.
     #[must_use]
     pub fn token_source(mut self, source: TokenSource) -> Self {
         self.tokens = Some(Tokens::Source(source));
         self
     }
 
-    /// Sets a user's name and password. The client exchanges them for tokens, which it uses like those of a
-    /// [source](ClientBuilder::token_source).
+    /// Sets a user name and password. The client exchanges them for tokens, and refreshes the tokens as it does with a
+    /// [token source](ClientBuilder::token_source).
     #[must_use]
     pub fn password(mut self, user: &str, password: impl Into<Secret>) -> Self {
         self.tokens = Some(Tokens::Password { user: user.to_owned(), password: password.into() });
         self
     }
 
-    /// Sets the lifetime of the tokens for a [password](ClientBuilder::password) (10 minutes).
+    /// Sets the lifetime of the tokens for a [password](ClientBuilder::password) (default: 10 minutes).
     #[must_use]
     pub const fn token_lifetime(mut self, lifetime: Duration) -> Self {
         self.token_lifetime = lifetime;
         self
     }
 
-    /// Sets the time limit of a call, including the response's body (130 s).
+    /// Sets the request timeout, which includes reading the response body (default: 130 s).
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -151,10 +153,10 @@ impl ClientBuilder {
         Ok(Client { router: Arc::new(Router::new(transport.with_tokens(tokens), self.rack)) })
     }
 
-    /// Returns what a connection to the first server needs.
+    /// Returns the URL, headers and TLS configuration for connecting to the first server.
     ///
     /// # Errors
-    /// As [`ClientBuilder::build`].
+    /// Same as [`ClientBuilder::build`].
     pub fn endpoint(&self) -> Result<Endpoint, Error> {
         let url = parse_server(self.servers.first().map_or("", String::as_str))?;
         let tls = if is_encrypted(&url) { Some(Arc::new(tls::config(true, &self.certificates)?)) } else { None };
@@ -163,16 +165,16 @@ impl ClientBuilder {
 }
 
 impl Client {
-    /// Returns a client of a server, such as `https://events.example.org`, or of several with commas between them, such
-    /// as `10.0.0.1:8080,10.0.0.2:8080`.
+    /// Returns a client for one server, such as `https://events.example.org`, or for a comma-separated list of servers,
+    /// such as `10.0.0.1:8080,10.0.0.2:8080`.
     ///
     /// # Errors
-    /// As [`ClientBuilder::build`].
+    /// Same as [`ClientBuilder::build`].
     pub fn new(server: &str) -> Result<Self, Error> {
         Self::builder(server).build()
     }
 
-    /// Returns a builder, which can add servers, credentials and headers, and set the time limit.
+    /// Returns a builder, which can add servers, credentials and headers, and set the timeout.
     pub fn builder(server: &str) -> ClientBuilder {
         ClientBuilder {
             servers: split_servers(server),

@@ -1,4 +1,5 @@
-//! Errors of calls. Each says whether the call can be repeated and whether it may have had side effects.
+//! The client's error types. Every error reports whether the request can be retried and whether it may have had side
+//! effects.
 
 use std::time::Duration;
 
@@ -6,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tidegate_types::{ErrorCode, SideEffects};
 
-/// The field of a problem with status 429 into which the client copies `Retry-After`, in seconds.
+/// The key in `Problem::extras` under which the client stores a 429 response's `Retry-After` header, in seconds.
 pub(crate) const RETRY_AFTER_FIELD: &str = "retry_after";
-/// A longer `Retry-After` is cut to this time.
+/// The upper limit for a server's `Retry-After` delay.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// A server's error response (`application/problem+json`).
@@ -17,21 +18,21 @@ pub struct Problem {
     /// The HTTP status; `None` without a response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
-    /// The stable code in kebab-case: one of [`ErrorCode`], or that of a newer server.
+    /// The stable error code in kebab-case. It is one of [`ErrorCode`], unless a newer server has added it.
     pub code: String,
     /// A short title, the same for every occurrence of the code.
     #[serde(default)]
     pub title: String,
-    /// A sentence about this occurrence.
+    /// A description of this particular error.
     #[serde(default)]
     pub detail: String,
     /// The request's id in the server's log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
-    /// Whether the same call may succeed later.
+    /// Whether a retry of the same request may succeed.
     #[serde(default)]
     pub retryable: bool,
-    /// Whether the call may have had side effects: `none` or `possible`.
+    /// Whether the request may have had side effects: `none` or `possible`.
     #[serde(default)]
     pub side_effects: String,
     /// All other fields by name (`earliest_offset`, `errors`, `did_you_mean`, …).
@@ -45,7 +46,7 @@ impl Problem {
         ErrorCode::ALL.iter().copied().find(|code| code.as_str() == self.code)
     }
 
-    /// A permanent problem without side effects, which the client has found itself.
+    /// Builds a `Problem` for an error that the client detected itself. It is not retryable and has no side effects.
     pub(crate) fn local(code: &str, title: &str, detail: String) -> Self {
         Self {
             status: None,
@@ -59,24 +60,28 @@ impl Problem {
         }
     }
 
-    /// The code for a response without a problem object.
-    pub(crate) const FOREIGN: &str = "foreign-answer";
+    /// The error code that the client assigns to an error response without an `application/problem+json` body.
+    pub(crate) const FOREIGN: &str = "foreign-response";
 
-    /// The problem for a response that is neither a success nor a problem object, and probably comes from a proxy.
-    /// `location` is the address of a redirect.
+    /// Builds a `Problem` for an error response without an `application/problem+json` body, which probably comes from a
+    /// proxy. `location` is the target URL if the response is a redirect.
     pub(crate) fn foreign(status: u16, location: Option<&str>) -> Self {
         Self {
             status: Some(status),
             code: Self::FOREIGN.to_owned(),
-            title: "Not a response of a Tidegate node".to_owned(),
+            title: "Response is not from a Tidegate node".to_owned(),
             detail: match location {
-                Some(location) => format!("the server answers with a redirect to {location}: if a node is there, use that address"),
+                Some(location) => {
+                    format!("the server responded with a redirect to {location}: if a node is there, use that address")
+                }
                 None if status == 400 => {
-                    "the answer has status 400 and no problem object: does the server need https://, or is there a proxy in between?"
+                    "the response has status 400 and no problem object: does the server need https://, \
+                     or is there a proxy in between?"
                         .to_owned()
                 }
                 None => format!(
-                    "the answer has status {status} and no problem object: is the server a Tidegate node, and is there a proxy in between?"
+                    "the response has status {status} and no problem object: is the server a Tidegate node, \
+                     and is there a proxy in between?"
                 ),
             },
             request_id: None,
@@ -87,13 +92,15 @@ impl Problem {
     }
 }
 
-/// The error of a call.
+/// Why a request failed.
+///
+/// Each method's documentation lists the problem codes that are specific to it. The *common request errors* can occur
+/// with any method: connection failures, timeouts, invalid responses, and general problems such as `unauthenticated`.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// The server's address is invalid.
-    #[error("'{address}' is not a server's address: {reason}")]
+    #[error("'{address}' is not a valid server address: {reason}")]
     Address {
-        /// The address.
         address: String,
         /// What is wrong with the address.
         reason: String,
@@ -102,11 +109,11 @@ pub enum Error {
     #[error("{0}")]
     Input(String),
     /// No server accepted a connection. Nothing was sent.
-    #[error("no server answers at {addresses}: {reason}")]
+    #[error("cannot connect to {addresses}: {reason}")]
     Connect {
         /// The addresses of all servers that were tried.
         addresses: String,
-        /// The error of the last connection.
+        /// Why the last connection attempt failed.
         reason: String,
     },
     /// The certificate of a server is not valid or not trusted. Nothing was sent.
@@ -117,19 +124,19 @@ pub enum Error {
         /// What is wrong with the certificate.
         reason: String,
     },
-    /// There was no complete response in time.
-    #[error("no answer within {} ms", .0.as_millis())]
+    /// No complete response arrived within this timeout.
+    #[error("no response within {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The connection broke before the response was complete.
-    #[error("the connection broke before the answer was whole: {0}")]
+    #[error("the connection broke before the response was complete: {0}")]
     Broken(String),
     /// The server returned an error.
     #[error("{} ({})", .0.detail, .0.code)]
     Problem(Box<Problem>),
     /// The response is invalid, although its status means success.
-    #[error("the answer to {call} is not what was expected: {reason}")]
+    #[error("unexpected response to {call}: {reason}")]
     BadResponse {
-        /// The method and path of the call.
+        /// The request's method and path.
         call: String,
         /// What is wrong with the response.
         reason: String,
@@ -137,7 +144,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the problem object, if the server sent one.
+    /// Returns the server's structured error response, if there is one.
     pub fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Problem(problem) => Some(problem),
@@ -151,23 +158,23 @@ impl Error {
         }
     }
 
-    /// Returns this error as a problem object.
+    /// Converts this error to the format of a server's error response, even if it arose in the client.
     pub fn to_problem(&self) -> Problem {
         let (code, title) = match self {
             Self::Problem(problem) => return problem.as_ref().clone(),
             Self::Address { .. } => ("bad-address", "Bad server address"),
             Self::Input(_) => ("bad-input", "Bad input"),
-            Self::Connect { .. } => ("unreachable", "No server answers"),
+            Self::Connect { .. } => ("unreachable", "Cannot connect to any server"),
             Self::Certificate { .. } => ("bad-certificate", "Certificate not accepted"),
-            Self::Timeout(_) => ("no-answer", "No response in time"),
+            Self::Timeout(_) => ("no-response", "No response in time"),
             Self::Broken(_) => ("connection-broken", "Connection broken"),
-            Self::BadResponse { .. } => ("unexpected-response", "Unexpected answer"),
+            Self::BadResponse { .. } => ("unexpected-response", "Unexpected response"),
         };
         let side_effects = self.side_effects().as_str().to_owned();
         Problem { retryable: self.is_retryable(), side_effects, ..Problem::local(code, title, self.to_string()) }
     }
 
-    /// Whether the same call may succeed later.
+    /// Whether a retry of the same request may succeed.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Problem(problem) => problem.retryable,
@@ -176,7 +183,8 @@ impl Error {
         }
     }
 
-    /// Whether the error is temporary. Other than [`Error::is_retryable`], this includes temporary errors of proxies.
+    /// Whether the error is transient: either [`Error::is_retryable`] is true, or a proxy responded with status 408,
+    /// 429, 502, 503 or 504.
     pub fn is_transient(&self) -> bool {
         let is_gateways = |problem: &Problem| {
             problem.code == Problem::FOREIGN && matches!(problem.status, Some(408 | 429 | 502 | 503 | 504))
@@ -184,22 +192,22 @@ impl Error {
         self.is_retryable() || self.problem().is_some_and(is_gateways)
     }
 
-    /// The least time before the call is repeated: the `Retry-After` of a response with status 429, at most 60 s. Zero
-    /// for other errors.
+    /// The minimum delay before a retry: the `Retry-After` of a 429 response, capped at 60 s. Zero for other errors.
     pub fn retry_after(&self) -> Duration {
         let seconds = self.problem().and_then(|problem| problem.extras.get(RETRY_AFTER_FIELD)?.as_u64());
         Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX)
     }
 
-    /// Whether the credential was refused and nothing was done. A proxy that answers with 401 has not passed the
-    /// request on.
+    /// Whether the credential was rejected and the request had no effect. This includes a 401 from a proxy, because the
+    /// proxy has then not forwarded the request.
     pub(crate) fn is_unauthenticated(&self) -> bool {
         let is_harmless =
             |problem: &Problem| problem.code == Problem::FOREIGN || self.side_effects() == SideEffects::None;
         self.problem().is_some_and(|problem| problem.status == Some(401) && is_harmless(problem))
     }
 
-    /// Whether the call may have had side effects. `None` is certain: the server says so, or nothing was sent.
+    /// Whether the failed request may have changed anything on the server. Returns `SideEffects::None` only if the
+    /// server guarantees that nothing changed, or if nothing was sent.
     pub fn side_effects(&self) -> SideEffects {
         match self {
             Self::Address { .. } | Self::Input(_) | Self::Connect { .. } | Self::Certificate { .. } => {

@@ -1,4 +1,4 @@
-//! Reads records as JSON, as stored batches or as a single value, and the offsets of a partition.
+//! Requests that fetch records (as JSON, as stored batches or as a single value) and look up a partition's offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,36 +16,36 @@ use crate::error::Error;
 use crate::record::Record;
 use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
-/// The largest `max_bytes`, and the limit of a fetch without one.
+/// The largest `max_bytes` that a fetch can request. It also limits the response if the fetch sets no `max_bytes`.
 const FETCH_BYTES_MAX: u64 = 64 << 20;
-/// The largest record as JSON. Each byte of its value can take six characters; key and headers are added.
+/// The maximum size of a record as JSON: six characters for each escaped byte of the value, plus the key and headers.
 pub(crate) const JSON_RECORD_BYTES: usize = 6 * BATCH_DECOMPRESSED_BYTES_MAX + (2 << 20);
-/// Bytes of a page besides its records.
+/// The bytes allowed in a JSON fetch response for everything except the records.
 const JSON_AROUND_BYTES: usize = 4 << 10;
-/// The size of a page of filtered records, and their number.
+/// The maximum size of one response to a filtered fetch, in bytes.
 const FILTERED_BYTES: usize = 4 << 20;
 const FILTERED_RECORDS: usize = 10_000;
 
 /// Where reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StartPosition {
-    /// At the earliest record.
+    /// Starts at the partition's earliest record.
     #[default]
     Earliest,
-    /// At the last stable offset, before new records.
+    /// Starts at the last stable offset, so that only new records are read.
     Latest,
-    /// At this offset.
+    /// Starts at this offset.
     Offset(u64),
-    /// At the first record with this timestamp or a later one, in milliseconds since 1970.
+    /// Starts at the first record with this timestamp or a later one, in milliseconds since 1970.
     Timestamp(i64),
-    /// This number of records before the end.
+    /// Starts this number of records before the end of the partition.
     Tail(u64),
 }
 
-/// What happens if the requested offset does not exist.
+/// What a fetch does if the requested offset is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// An error.
+    /// The fetch fails with an error.
     #[default]
     Error,
     /// Reading starts at the earliest record.
@@ -59,15 +59,15 @@ pub enum OffsetReset {
 pub struct Fetch {
     /// Where reading starts.
     pub from: StartPosition,
-    /// What happens if that offset does not exist.
+    /// What to do if the start offset is out of range.
     pub reset: OffsetReset,
-    /// The largest number of records.
+    /// The maximum number of records to return.
     pub max_records: Option<u32>,
-    /// The largest number of bytes. A single record or batch may be larger.
+    /// The maximum number of bytes to return. A single record or batch may exceed it.
     pub max_bytes: Option<u64>,
-    /// The request waits in the server until this number of bytes is available …
+    /// The server delays its response until this many bytes are available, or until `max_wait` has passed.
     pub min_bytes: Option<u64>,
-    /// … but not longer than this.
+    /// How long the server may wait for records.
     pub max_wait: Option<Duration>,
 }
 
@@ -77,7 +77,8 @@ impl Fetch {
         Self { from: StartPosition::Offset(offset), ..Self::default() }
     }
 
-    /// The first offset of the response, if it is known in advance.
+    /// Returns the offset at which the response must start. It is known only if the fetch specifies an offset and does
+    /// not allow an offset reset.
     fn start(&self) -> Option<u64> {
         match (self.from, self.reset) {
             (StartPosition::Offset(offset), OffsetReset::Error) => Some(offset),
@@ -109,21 +110,21 @@ impl Fetch {
     }
 }
 
-/// A page of records.
+/// The records that one fetch returned, with the partition's offsets.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct FetchedRecords {
-    /// The records by offset; may be empty.
+    /// The fetched records in offset order; may be empty.
     pub records: Vec<Record>,
     /// The offset for the next fetch.
     pub next_offset: u64,
     /// The high watermark. Records below it are acknowledged.
     pub high_watermark: u64,
-    /// No transaction is open below this offset. `None` from a server without transactions, and from a leader that
-    /// does not know its end.
+    /// The last stable offset, below which no transaction is open. `None` if the server does not support transactions,
+    /// or if the leader does not know this offset yet.
     pub last_stable_offset: Option<u64>,
-    /// The earliest offset.
+    /// The partition's log start offset.
     pub log_start_offset: u64,
-    /// Whether all readable records are below `next_offset`.
+    /// Whether the fetch reached the end of the partition's readable records.
     pub caught_up: bool,
     /// The recommended pause before the next fetch.
     #[serde(default)]
@@ -139,50 +140,55 @@ pub struct FetchedBatches {
     pub next_offset: u64,
     /// The high watermark. Records below it are acknowledged.
     pub high_watermark: u64,
-    /// No transaction is open below this offset. `None` from a server without transactions, and from a leader that
-    /// does not know its end.
+    /// The last stable offset, below which no transaction is open. `None` if the server does not support transactions,
+    /// or if the leader does not know this offset yet.
     pub last_stable_offset: Option<u64>,
-    /// The earliest offset.
+    /// The partition's log start offset.
     pub log_start_offset: u64,
-    /// Whether the response has no last stable offset and is not caught up. The readable records can then end anywhere.
+    /// Whether the client cannot tell where the partition's readable records end. This is the case if the response
+    /// neither reports a last stable offset nor says that the fetch reached the end.
     pub(crate) is_end_unknown: bool,
 }
 
 impl FetchedRecords {
-    /// Parses a page. Its offsets must increase from `start` on and stay below `next_offset`.
-    fn read(answer: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
-        let page: Self = answer.json()?;
+    /// Parses a JSON fetch response, and checks that its records' offsets increase from `start` and stay below
+    /// `next_offset`.
+    fn read(response: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
+        let page: Self = response.json()?;
         let mut next = start.unwrap_or(0);
         for record in &page.records {
             if record.offset < next || record.offset >= page.next_offset {
-                return Err(answer.unexpected(&format!("offset {} is out of place", record.offset)));
+                return Err(
+                    response.unexpected(&format!("record offset {} is out of order or out of range", record.offset))
+                );
             }
             next = record.offset + 1;
         }
         if page.next_offset < next || Offset::new(page.next_offset).is_none() {
-            return Err(answer.unexpected(&format!("it goes on at {}, before where it is", page.next_offset)));
+            return Err(response.unexpected(&format!("its next offset {} moves backwards", page.next_offset)));
         }
         Ok(page)
     }
 }
 
 impl FetchedBatches {
-    /// Parses a response. It must consist of complete batches whose offsets increase from `start` on and end at
-    /// `next-offset`. Otherwise records could be skipped, or the same request repeated for ever. Only a server with
-    /// transactions may go on later, after markers and aborted records below its last stable offset.
-    pub(crate) fn read(answer: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
-        let last_stable_offset = answer.header("last-stable-offset").ok();
+    /// Parses a binary fetch response, and checks it so that the client neither skips records nor repeats a request
+    /// forever. The batches must be complete, and their offsets must increase from `start`. The `next-offset` header
+    /// must be the offset after the last batch. It may also lie beyond that, up to the last stable offset, because the
+    /// server skips transaction markers and aborted records.
+    pub(crate) fn read(response: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
+        let last_stable_offset = response.header("last-stable-offset").ok();
         let fetched = Self {
-            next_offset: answer.header("next-offset")?,
-            high_watermark: answer.header("high-watermark")?,
+            next_offset: response.header("next-offset")?,
+            high_watermark: response.header("high-watermark")?,
             last_stable_offset,
-            is_end_unknown: last_stable_offset.is_none() && matches!(answer.header("caught-up"), Ok(false)),
-            log_start_offset: answer.header("log-start-offset")?,
-            bytes: answer.body.clone(),
+            is_end_unknown: last_stable_offset.is_none() && matches!(response.header("caught-up"), Ok(false)),
+            log_start_offset: response.header("log-start-offset")?,
+            bytes: response.body.clone(),
         };
         match fetched.contradiction(start) {
             None => Ok(fetched),
-            Some(reason) => Err(answer.unexpected(&reason)),
+            Some(reason) => Err(response.unexpected(&reason)),
         }
     }
 
@@ -192,13 +198,13 @@ impl FetchedBatches {
         while !rest.is_empty() {
             let batch = match StoredBatch::parse(&rest) {
                 Ok(batch) => batch,
-                Err(error) => return Some(format!("its last {} bytes are no batch: {error}", rest.len())),
+                Err(error) => return Some(format!("its last {} bytes are not a batch: {error}", rest.len())),
             };
             let first = batch.header.first_offset().get();
             let last = batch.header.last_offset().get();
             // The first batch may begin before the requested offset, but must contain it.
             if end.is_some_and(|end| first < end) || end.is_none() && start.is_some_and(|start| last < start) {
-                return Some(format!("the batch of offsets {first} to {last} is out of place"));
+                return Some(format!("the batch of offsets {first} to {last} is out of order or out of range"));
             }
             end = Some(last + 1);
             rest = rest.slice(batch.bytes().len()..);
@@ -207,7 +213,7 @@ impl FetchedBatches {
         let passable = if self.is_end_unknown { self.high_watermark } else { self.last_stable_offset.unwrap_or(0) };
         match end.or(start) {
             Some(end) if !(end..=end.max(passable)).contains(&self.next_offset) => {
-                Some(format!("it ends before offset {end} and says that it goes on at {}", self.next_offset))
+                Some(format!("it ends before offset {end} but reports the next offset as {}", self.next_offset))
             }
             _ => None,
         }
@@ -228,12 +234,13 @@ pub struct StoredValue {
     pub content_type: Option<String>,
 }
 
-/// Selects a record whose offset is returned.
+/// The offset to look up in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetQuery {
-    /// The earliest offset.
+    /// The partition's log start offset.
     Earliest,
-    /// The last stable offset. The query fails with `leader-unavailable` while the leader does not know it.
+    /// The last stable offset. The query fails with `leader-unavailable` while the partition's leader does not know
+    /// that offset yet.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -244,7 +251,6 @@ pub enum OffsetQuery {
 /// The offsets of a partition, and the result of an [`OffsetQuery`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offsets {
-    /// The partition.
     pub partition: u32,
     /// The first stored offset.
     pub earliest_offset: u64,
@@ -254,7 +260,7 @@ pub struct Offsets {
     pub last_stable_offset: u64,
     /// The epoch of the leader.
     pub leader_epoch: i32,
-    /// The result of the query, if a record matches it.
+    /// The offset that the `OffsetQuery` found; `None` if there was no query, or if no record matches it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The timestamp of the record at `offset`.
@@ -263,8 +269,8 @@ pub struct Offsets {
 }
 
 impl Offsets {
-    pub(crate) fn read(answer: &HttpResponse) -> Result<Self, Error> {
-        let offsets: Self = answer.json()?;
+    pub(crate) fn read(response: &HttpResponse) -> Result<Self, Error> {
+        let offsets: Self = response.json()?;
         let all = [
             Some(offsets.earliest_offset),
             Some(offsets.latest_offset),
@@ -272,7 +278,7 @@ impl Offsets {
             offsets.offset,
         ];
         if all.into_iter().flatten().any(|offset| Offset::new(offset).is_none()) {
-            return Err(answer.unexpected("an offset beyond 2^53 - 1"));
+            return Err(response.unexpected("it has an offset beyond 2^53 - 1, the maximum"));
         }
         Ok(offsets)
     }
@@ -293,15 +299,16 @@ fn records_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
     fetch.on(call).query_if("max_records", fetch.max_records).bounded(bound)
 }
 
-/// Fetches the first of the last `records` records. Only the server knows which offsets have records.
+/// Builds a request for the first of a partition's last `records` records. The client cannot compute that offset,
+/// because not every offset holds a record.
 pub(crate) fn tail_call(topic: &str, partition: u32, records: u64) -> Call {
     let from = StartPosition::Tail(records.min(Offset::MAX.get()));
     records_call(topic, partition, &Fetch { from, max_records: Some(1), max_bytes: Some(1), ..Fetch::default() })
 }
 
-/// Parses the response to [`tail_call`].
-pub(crate) fn read_tail(answer: &HttpResponse) -> Result<Range<u64>, Error> {
-    let page = FetchedRecords::read(answer, None)?;
+/// Parses the response to [`tail_call`] into the offset range that holds the partition's last records.
+pub(crate) fn read_tail(response: &HttpResponse) -> Result<Range<u64>, Error> {
+    let page = FetchedRecords::read(response, None)?;
     let start = page.records.first().map_or(page.next_offset, |record| record.offset);
     Ok(start..page.last_stable_offset.unwrap_or(page.high_watermark))
 }
@@ -317,14 +324,14 @@ pub(crate) fn offsets_call(topic: &str, partition: u32, query: Option<OffsetQuer
     }
 }
 
-/// The records that a filter has found.
+/// The records that match a filter.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MatchingRecords {
     /// The records, by offset in each partition; may be empty.
     pub records: Vec<Record>,
-    /// The offset of each partition for the next call.
+    /// The offset at which the next filtered fetch should continue, by partition.
     pub next_offsets: BTreeMap<u32, u64>,
-    /// Whether the filter has seen all readable records.
+    /// Whether the filtered fetch reached the end of the readable records.
     pub is_caught_up: bool,
 }
 
@@ -332,8 +339,8 @@ impl Client {
     /// Returns records of one partition. Waits for them if [`Fetch::max_wait`] is set.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::BadResponse`] for an
-    /// inconsistent response; errors of any call.
+    /// Fails with `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::BadResponse`] for an
+    /// inconsistent response. The common request errors also apply.
     pub async fn fetch(&self, topic: &str, partition: u32, fetch: &Fetch) -> Result<FetchedRecords, Error> {
         FetchedRecords::read(&self.send(&records_call(topic, partition, fetch)).await?, fetch.start())
     }
@@ -342,7 +349,7 @@ impl Client {
     /// partition. The call waits up to `max_wait` for any record, matching or not.
     ///
     /// # Errors
-    /// A problem `validation-failed` for an invalid expression; else as [`Client::fetch`].
+    /// Fails with `validation-failed` for an invalid expression. See also [`Client::fetch`].
     pub async fn fetch_matching(
         &self,
         topic: &str,
@@ -376,10 +383,10 @@ impl Client {
         Ok(MatchingRecords { records: page.records, next_offsets, is_caught_up: page.caught_up })
     }
 
-    /// Returns the newest `count` records at some offsets of a partition for which `filter` is true, the oldest first.
+    /// Returns the last `count` records that match `filter` within a range of a partition's offsets, oldest first.
     ///
     /// # Errors
-    /// As [`Client::fetch_matching`].
+    /// Same as [`Client::fetch_matching`].
     pub async fn last_matching(
         &self,
         topic: &str,
@@ -413,7 +420,7 @@ impl Client {
     /// offset. Markers and aborted records make it longer than `records`.
     ///
     /// # Errors
-    /// As [`Client::fetch`].
+    /// Same as [`Client::fetch`].
     pub async fn tail_offsets(&self, topic: &str, partition: u32, records: u64) -> Result<Range<u64>, Error> {
         read_tail(&self.send(&tail_call(topic, partition, records)).await?)
     }
@@ -421,7 +428,7 @@ impl Client {
     /// Returns stored batches of one partition. [`Fetch::max_records`] has no effect.
     ///
     /// # Errors
-    /// As [`Client::fetch`].
+    /// Same as [`Client::fetch`].
     pub async fn fetch_batches(&self, topic: &str, partition: u32, fetch: &Fetch) -> Result<FetchedBatches, Error> {
         FetchedBatches::read(&self.send(&batches_call(topic, partition, fetch)).await?, fetch.start())
     }
@@ -429,24 +436,24 @@ impl Client {
     /// Returns the value of one record.
     ///
     /// # Errors
-    /// A problem `record-not-found` or `offset-out-of-range`; else as [`Client::fetch`].
+    /// Fails with `record-not-found` or `offset-out-of-range`. See also [`Client::fetch`].
     pub async fn fetch_value(&self, topic: &str, partition: u32, offset: u64) -> Result<StoredValue, Error> {
         let partition = partition.to_string();
         let offset = offset.to_string();
         let call =
             Call::new(Method::GET, in_partition(topic, &partition, "records").into_iter().chain([offset.as_str()]));
-        let answer = self.send(&call.bounded(ResponseLimit::Bytes(BATCH_DECOMPRESSED_BYTES_MAX))).await?;
-        if answer.status == 204 {
+        let response = self.send(&call.bounded(ResponseLimit::Bytes(BATCH_DECOMPRESSED_BYTES_MAX))).await?;
+        if response.status == 204 {
             return Ok(StoredValue { bytes: None, content_type: None });
         }
-        let content_type = answer.header("content-type").ok();
-        Ok(StoredValue { bytes: Some(answer.body), content_type })
+        let content_type = response.header("content-type").ok();
+        Ok(StoredValue { bytes: Some(response.body), content_type })
     }
 
     /// Returns the offsets of a partition, and the result of a query.
     ///
     /// # Errors
-    /// As [`Client::fetch`].
+    /// Same as [`Client::fetch`].
     pub async fn offsets(&self, topic: &str, partition: u32, query: Option<OffsetQuery>) -> Result<Offsets, Error> {
         Offsets::read(&self.send(&offsets_call(topic, partition, query)).await?)
     }
@@ -478,13 +485,13 @@ mod tests {
         }
     }
 
-    /// A server with transactions may pass offsets up to its last stable offset, and never goes back.
+    /// The next offset may skip ahead as far as the last stable offset, but may never move backwards.
     #[test]
     fn passed_offsets_are_stable() {
         let is_accepted = |next| fetched(batch(5, 3), next, Some(20)).contradiction(Some(5)).is_none();
         assert_eq!([7, 8, 20, 21].map(is_accepted), [false, true, true, false]);
 
-        // A leader that does not know its end names only its high watermark.
+        // A leader that does not know its last stable offset reports only its high watermark.
         let unknown = |next| FetchedBatches { is_end_unknown: true, ..fetched(batch(5, 3), next, None) };
         assert_eq!([7, 100, 101].map(|next| unknown(next).contradiction(Some(5)).is_none()), [false, true, false]);
     }

@@ -1,4 +1,4 @@
-//! Follows a topic over a WebSocket, and continues at its cursor after the socket was lost.
+//! Streams a topic's records over a WebSocket, and resumes from the last cursor after a lost connection.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -9,34 +9,37 @@ use crate::fetch::{Fetch, OffsetReset, StartPosition};
 use crate::record::Record;
 use crate::transport::socket::{Frame, Socket, parse};
 
-/// The largest message, and the credit in bytes. Larger records are fetched over HTTP.
+/// The maximum WebSocket message size, and the number of bytes that the server may send ahead of the client (its
+/// flow-control credit). Larger records are fetched over HTTP.
 const MESSAGE_BYTES: u64 = 4 << 20;
-/// The credit in records. Bytes are the tighter limit.
+/// The number of records that the server may send ahead of the client (its flow-control credit). It is so high that the
+/// limit in bytes is reached first.
 const RECORDS: u64 = 1 << 20;
 
-/// What a [`Follower`] returns.
+/// An event in the live stream of a topic's records that a [`Follower`] reads.
 #[derive(Debug, Clone, PartialEq)]
 pub enum FollowEvent {
     /// Records of one partition, in order.
     Records(Vec<Record>),
-    /// The partition continues at another offset: a later one after a deletion, an earlier one if the log has lost its
-    /// end. If both offsets are equal, compaction has removed later tombstones.
+    /// Records are missing from the stream, which expected offset `from` and continues at offset `to`. `to` is greater
+    /// if records were deleted, and less if the end of the log was lost. If the two are equal, compaction has removed
+    /// later tombstones that the stream had not delivered yet.
     Gap {
-        /// The partition.
         partition: u32,
-        /// The offset that was next.
+        /// The offset that was expected next.
         from: u64,
-        /// The offset that is next now.
+        /// The offset at which the stream continues.
         to: u64,
     },
 }
 
-/// Follows a topic. Returned by [`Client::follow`].
+/// A live stream of a topic's records, like `tail -f`; it is unrelated to follower replicas. Returned by
+/// [`Client::follow`].
 #[derive(Debug)]
 pub struct Follower {
     client: Client,
     topic: String,
-    /// Where the next socket begins.
+    /// The position at which to subscribe on the next connection.
     from: Value,
     filter: Option<String>,
     socket: Option<Socket>,
@@ -50,18 +53,18 @@ struct Omitted {
 }
 
 impl Client {
-    /// Follows partitions of a topic, each from its offset.
+    /// Streams the given partitions of a topic, each starting at its offset in `offsets`.
     ///
     /// # Errors
-    /// Errors of any call; a problem `malformed-header` if a proxy does not pass WebSockets on.
+    /// The common request errors, or `malformed-header` if a proxy does not forward WebSockets.
     pub async fn follow(&self, topic: &str, offsets: impl IntoIterator<Item = (u32, u64)>) -> Result<Follower, Error> {
         self.follow_matching(topic, offsets, None).await
     }
 
-    /// As [`Client::follow`], but returns only records for which the CEL expression `filter` is true.
+    /// Like [`Client::follow`], but returns only records for which the CEL expression `filter` is true.
     ///
     /// # Errors
-    /// As [`Client::follow`]. An invalid expression is an error of [`Follower::next`].
+    /// Same as [`Client::follow`]. An invalid expression is an error of [`Follower::next`].
     pub async fn follow_matching(
         &self,
         topic: &str,
@@ -82,13 +85,13 @@ impl Follower {
     /// Waits for the next records. If the call fails or is cancelled, the next one opens a new socket and misses
     /// nothing.
     ///
-    /// With a token source, the follower replaces the socket's token before it ends. If the token has ended or was
+    /// With a token source, the follower replaces the socket's token before it expires. If the token has expired or was
     /// revoked, the follower opens a socket with a new one.
     ///
     /// # Errors
-    /// Errors of any call; [`Error::is_transient`] says whether to call again. A problem `topic-not-found` after the
-    /// topic's deletion, `unauthenticated` if there is no valid token, and `forbidden` if the principal may read the
-    /// topic no more.
+    /// The common request errors; [`Error::is_transient`] says whether to call again. Fails with `topic-not-found`
+    /// after the topic's deletion, `unauthenticated` if there is no valid token, and `forbidden` if the principal may
+    /// no longer read the topic.
     pub async fn next(&mut self) -> Result<FollowEvent, Error> {
         let mut socket = if let Some(socket) = self.socket.take() { socket } else { self.connect().await? };
         let mut is_reopened = false;
@@ -103,7 +106,8 @@ impl Follower {
             };
             let followed = match frame.op.as_str() {
                 "records" => {
-                    // If the node has closed the socket, a later frame has the reason.
+                    // Ignore a send error. If the node has closed the socket, a frame that is still to be read gives
+                    // the reason.
                     drop(socket.send(&json!({"op": "credit", "sub": 1, "records": frame.records.len(), "bytes": frame.bytes})).await);
                     Some(self.records(&frame).await?)
                 }
@@ -120,7 +124,7 @@ impl Follower {
         }
     }
 
-    // A shared reference would keep the future from being sent to another thread.
+    // Takes `&mut self` because the future would not be `Send` with `&self`.
     async fn connect(&mut self) -> Result<Socket, Error> {
         let mut socket = Socket::open(self.client.router().transport()).await?;
         let mut sub = json!({"sub": 1, "topic": self.topic, "from": self.from, "credit": {"records": RECORDS, "bytes": MESSAGE_BYTES}});
@@ -132,7 +136,7 @@ impl Follower {
     }
 
     async fn records(&mut self, frame: &Frame) -> Result<FollowEvent, Error> {
-        // An omitted record is alone in its frame.
+        // A record that is too large for the socket arrives as a placeholder, alone in its frame.
         let Some(Ok(Omitted { offset, .. })) = frame.records.first().map(|first| serde_json::from_str(first.get()))
         else {
             return frame

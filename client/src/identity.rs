@@ -1,4 +1,4 @@
-//! Producer ids, by which partitions recognise duplicates.
+//! Requests that obtain producer ids, which partitions use to detect duplicate batches.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -16,18 +16,18 @@ const NAME_BYTES: usize = 128;
 pub struct ProducerIdentity {
     /// A unique id, 0 … 2⁶¹−1.
     pub producer_id: i64,
-    /// The epoch, 0 … 32767.
+    /// The producer epoch, 0 … 32767.
     pub epoch: i16,
 }
 
 /// A producer's name with its id and current epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundProducer {
-    /// The name.
     pub name: String,
     /// The id that is bound to the name.
     pub producer_id: i64,
-    /// The new epoch, 32768 or more. Requests with another epoch are refused.
+    /// The named producer's new epoch, which is at least 32768. Requests that use this producer name with any other
+    /// epoch are rejected.
     pub epoch: i64,
 }
 
@@ -35,8 +35,8 @@ impl Client {
     /// Returns a new producer id for [`tidegate_types::ProducerSequence`]. A [`crate::Producer`] requests its own id.
     ///
     /// # Errors
-    /// A problem with status 404 or 405 if the server does not support idempotent producers; errors of any call. The
-    /// call can be repeated.
+    /// Fails with status 404 or 405 if the server does not support idempotent producers. The common request errors also
+    /// apply. The request is safe to retry.
     pub async fn init_producer(&self) -> Result<ProducerIdentity, Error> {
         self.init_producer_by(Call::new(Method::POST, ["producers"])).await
     }
@@ -46,51 +46,52 @@ impl Client {
     }
 
     async fn init_producer_by(&self, call: Call) -> Result<ProducerIdentity, Error> {
-        let answer = self
+        let response = self
             .send(&call)
             .await
-            .map_err(|error| explain_unsupported(error, "; `idempotent(false)` produces without"))?;
-        let identity: ProducerIdentity = answer.json()?;
-        check(&answer, identity.producer_id, identity.epoch.into())?;
+            .map_err(|error| explain_unsupported(error, "; set `idempotent(false)` to use this server"))?;
+        let identity: ProducerIdentity = response.json()?;
+        check(&response, identity.producer_id, identity.epoch.into())?;
         Ok(identity)
     }
 
     /// Binds a name (1–128 visible ASCII characters) to a producer id and starts a new epoch. Requests with an earlier
-    /// epoch are refused from then on. The headers `Producer-Id`, `Producer-Epoch` and `Producer-Seq` use such names.
+    /// epoch are rejected from then on. The headers `Producer-Id`, `Producer-Epoch` and `Producer-Seq` use such names.
     ///
     /// # Errors
-    /// [`Error::Input`] for an invalid name; a problem with status 404 or 405 if the server does not support names;
-    /// errors of any call. A repeated call starts another epoch.
+    /// [`Error::Input`] for an invalid name; a problem with status 404 or 405 if the server does not support names. The
+    /// common request errors also apply. Each retry starts another epoch.
     pub async fn bind_producer(&self, name: &str) -> Result<BoundProducer, Error> {
         if name.is_empty() || name.len() > NAME_BYTES || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Error::Input(format!("a producer's name has 1 to {NAME_BYTES} visible ASCII characters")));
+            return Err(Error::Input(format!("a producer name must be 1 to {NAME_BYTES} visible ASCII characters")));
         }
         let call = Call::new(Method::PUT, ["producers", name]);
-        let answer = self.send(&call).await.map_err(|error| explain_unsupported(error, ""))?;
-        let bound: BoundProducer = answer.json()?;
-        check(&answer, bound.producer_id, bound.epoch)?;
+        let response = self.send(&call).await.map_err(|error| explain_unsupported(error, ""))?;
+        let bound: BoundProducer = response.json()?;
+        check(&response, bound.producer_id, bound.epoch)?;
         if bound.name != name {
-            return Err(answer.unexpected("it has another name"));
+            return Err(response.unexpected("it contains a different producer name"));
         }
         Ok(bound)
     }
 }
 
-fn check(answer: &HttpResponse, producer_id: i64, epoch: i64) -> Result<(), Error> {
+fn check(response: &HttpResponse, producer_id: i64, epoch: i64) -> Result<(), Error> {
     let is_possible = matches!(ProducerId::from_i64(producer_id), Some(ProducerId::Assigned(_))) && epoch >= 0;
     if is_possible {
         Ok(())
     } else {
-        Err(answer.unexpected(&format!("no producer has id {producer_id} and epoch {epoch}")))
+        Err(response.unexpected(&format!("producer id {producer_id} with epoch {epoch} is invalid")))
     }
 }
 
-/// Explains the error of a server that does not support idempotent producers.
+/// Replaces the error from a server that does not support idempotent producers with a clearer one. `instead` tells the
+/// user what to do.
 fn explain_unsupported(error: Error, instead: &str) -> Error {
     match error {
         Error::Problem(problem) if matches!(problem.status, Some(404 | 405)) => Error::Problem(Box::new(Problem {
             detail: format!(
-                "the server knows no producer ids (status {}): it is older than idempotent producers{instead}",
+                "the server issues no producer ids (status {}): it is too old for idempotent producers{instead}",
                 problem.status.unwrap_or_default()
             ),
             retryable: false,

@@ -1,8 +1,9 @@
 //! The Rust client of Tidegate's HTTP API.
 //!
-//! Values keep their exact bytes. An error says whether the call may have had side effects. A
-//! [`Client`] tries the next server only if no connection could be made, and repeats a call only with a new token after
-//! a 401. A [`Producer`] repeats requests, and writes each record once. So do the calls of a [`transaction`].
+//! Record values are preserved byte for byte. Every error reports whether the request may have had side effects. A
+//! [`Client`] tries the next server only if it cannot connect or the node is out of service, and otherwise retries a
+//! request only after a 401, with a new token. A [`Producer`] and the [`transaction`] methods retry failed requests
+//! without creating duplicates.
 //!
 //! ```no_run
 //! use tidegate_client::{Client, Fetch, NewRecord, NewTopic, ProduceOptions};
@@ -19,7 +20,7 @@
 //! # }
 //! ```
 //!
-//! For many records there are a producer and a consumer, with batches, retries and prefetch:
+//! For high throughput, use the producer and the consumer, which add batching, retries and prefetching:
 //!
 //! ```no_run
 //! # use tidegate_client::{Client, NewRecord, Until};
@@ -47,27 +48,27 @@
 //! | [`fetch`] | reading records: JSON, stored batches, single values, offsets |
 //! | [`batch`] | encoding stored batches |
 //! | [`producer`], [`identity`] | batching, retries, acknowledgements; producer ids |
-//! | [`partitioner`] | the partition of records that do not name one |
+//! | [`partitioner`] | choosing a partition for each record |
 //! | [`consumer`] | reading partitions in order, with prefetch |
 //! | [`group_consumer`] | a member of a consumer group; a worker that writes each result once |
 //! | [`transaction`] | records and offsets that are committed together |
 //! | [`queue`] | queues, and their workers |
-//! | `retry` | repeating the calls of both |
+//! | `retry` | retries for transaction and queue requests |
 //! | [`follower`] | following a topic over a WebSocket |
 //!
 //! The crate's root exports the public modules of three private folders:
 //!
 //! | folder | module | subject |
 //! |---|---|---|
-//! | `admin` | [`topics`], [`description`] | calls about topics and the cluster, and their responses |
+//! | `admin` | [`topics`], [`description`] | requests about topics and the cluster, and their responses |
 //! | | [`cluster`] (`node_status.rs`) | a node's readiness, version and clock |
 //! | | `members`, `moves` | changing the nodes; moving replicas and leaders |
 //! | | [`group`] | consumer groups and their offsets |
 //! | | `transactions` | listing, describing and aborting transactions |
 //! | | [`security`] | tokens, users, ACLs and quotas |
 //! | | [`backup`] | what a backup saves besides records |
-//! | `auth` | [`token_source`], [`oauth`], `password` | tokens that are replaced before they end, and their sources |
-//! | | [`secret`] | texts that logs do not show |
+//! | `auth` | [`token_source`], [`oauth`], `password` | obtaining and refreshing tokens |
+//! | | [`secret`] | strings that are hidden from logs |
 //! | `transport` | [`headers`], [`tls`] | headers of all requests; certificates |
 //! | | `call`, `address`, `socket` | one request and its response; URLs; a WebSocket and its token |
 //! | | `routing`, `backoff` | the leaders of partitions; pauses between retries |

@@ -1,4 +1,4 @@
-//! Chooses the partition of records that do not name one.
+//! Partitioners, which choose a partition for each record that does not specify one.
 
 use std::fmt::Debug;
 
@@ -7,15 +7,14 @@ use crate::record::NewRecord;
 /// What a [`Partitioner`] knows about the topic.
 #[derive(Debug, Clone, Copy)]
 pub struct PartitionChoice<'t> {
-    /// The topic.
     pub topic: &'t str,
     /// The number of partitions, at least 1.
     pub partitions: u32,
-    /// The partition for records that can go anywhere. It changes after each batch.
+    /// The current sticky partition, for records that may go to any partition. It changes after each batch.
     pub sticky: u32,
     /// The number of records that this producer has sent to the topic before.
     pub count: u64,
-    /// A new random number.
+    /// A random number, drawn for each record, that a partitioner can use to pick a partition.
     pub random: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Writes records as JSON, as lines or as stored batches. Each call is one request and is never repeated.
+//! Requests that write records as JSON, as JSON lines or as stored batches. Each method sends one request and does not
+//! retry it.
 
 use std::time::Duration;
 
@@ -16,11 +17,11 @@ use crate::transport::call::{Call, HttpResponse};
 /// When the server acknowledges records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// At once, without offsets. The records may still be lost.
+    /// The server responds immediately, without offsets (`acks=0`). The records may still be lost.
     None,
-    /// After the leader's write, before any sync.
+    /// The server responds once the leader has written the records, without waiting for an fsync (`acks=1`).
     Leader,
-    /// When the records have the topic's durability.
+    /// The server responds once the records are as durable as the topic's configuration requires (`acks=all`).
     #[default]
     All,
 }
@@ -40,7 +41,7 @@ impl Acks {
 pub struct ProduceOptions {
     /// When the server acknowledges.
     pub acks: Acks,
-    /// The server's time limit; `None` means its default.
+    /// How long the server may take to complete the write; `None` means the server's default.
     pub timeout: Option<Duration>,
 }
 
@@ -51,10 +52,9 @@ impl ProduceOptions {
     }
 }
 
-/// The position of a record.
+/// The partition, offset and timestamp with which a record was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordPosition {
-    /// The partition.
     pub partition: u32,
     /// The offset in the partition.
     pub offset: u64,
@@ -63,8 +63,8 @@ pub struct RecordPosition {
 }
 
 impl RecordPosition {
-    /// The offset if it is not known: with [`Acks::None`], and for a duplicate older than the five batches of a
-    /// producer that a partition remembers.
+    /// The placeholder for an unknown offset. It is used with [`Acks::None`], and for a duplicate that is older than
+    /// the producer's last five batches, because a partition remembers only their offsets.
     pub const NO_OFFSET: u64 = u64::MAX;
 }
 
@@ -74,7 +74,8 @@ pub struct Produced {
     /// The position of each record, in order; empty with [`Acks::None`].
     #[serde(default)]
     pub results: Vec<RecordPosition>,
-    /// The durability of the records: `none`, `leader`, `replicated` or `fsync`.
+    /// How durable the records were when the server responded: `none` (no guarantee), `leader` (written by the leader),
+    /// `replicated` (in the page cache of all in-sync replicas) or `fsync` (synced to disk).
     pub durability: String,
 }
 
@@ -84,21 +85,23 @@ pub struct AppendedBatches {
     /// The offset of the first record. `None` with [`Acks::None`], and for a duplicate whose offset is not known any
     /// more.
     pub base_offset: Option<u64>,
-    /// The offset of the last record. `None` as above.
+    /// The offset of the last record. `None` with `Acks::None`, and for a duplicate batch whose offsets the partition
+    /// no longer remembers.
     pub last_offset: Option<u64>,
-    /// The durability of the records.
+    /// How durable the records were when the server responded: `none` (no guarantee), `leader` (written by the leader),
+    /// `replicated` (in the page cache of all in-sync replicas) or `fsync` (synced to disk).
     pub durability: String,
     /// Whether the partition had the batch already and wrote nothing.
     #[serde(skip)]
     pub is_duplicate: bool,
 }
 
-/// The response header for a duplicate.
+/// The response header that marks a batch as a duplicate.
 const DUPLICATE: &str = "producer-duplicate";
 
 impl AppendedBatches {
-    /// Parses the response to a request with `records` records. An inconsistent response is an error, not an
-    /// acknowledgement.
+    /// Parses the response to a produce request that carried `records` records. Fails if the returned offsets do not
+    /// match that count.
     pub(crate) fn read(answer: &HttpResponse, acks: Acks, records: Option<u64>) -> Result<Self, Error> {
         let is_duplicate = answer.headers.get(DUPLICATE).is_some_and(|value| value.as_bytes() == b"true");
         let appended = Self { is_duplicate, ..answer.json()? };
@@ -111,14 +114,15 @@ impl AppendedBatches {
     fn contradiction(&self, acks: Acks, records: Option<u64>) -> Option<String> {
         let is_beyond = |offset: Option<u64>| offset.is_some_and(|offset| Offset::new(offset).is_none());
         if is_beyond(self.base_offset) || is_beyond(self.last_offset) {
-            return Some("an offset beyond 2^53 - 1".to_owned());
+            return Some("it has an offset beyond 2^53 - 1, the maximum".to_owned());
         }
         match (self.base_offset, self.last_offset) {
             (Some(base), Some(last)) => {
                 let written = last.checked_sub(base).map(|distance| distance + 1);
                 let is_right = written.is_some() && (records.is_none() || written == records);
                 let sent = records.map_or_else(|| "some".to_owned(), |records| records.to_string());
-                (!is_right).then(|| format!("offsets {base} to {last} for {sent} records"))
+                (!is_right)
+                    .then(|| format!("it reports offsets {base} to {last} for {sent} records, which does not match"))
             }
             (None, None) if acks == Acks::None || self.is_duplicate => None,
             _ => Some("it does not have the records' offsets".to_owned()),
@@ -127,14 +131,14 @@ impl AppendedBatches {
 }
 
 impl Produced {
-    fn read(answer: &HttpResponse, acks: Acks, records: usize) -> Result<Self, Error> {
-        let produced: Self = answer.json()?;
+    fn read(response: &HttpResponse, acks: Acks, records: usize) -> Result<Self, Error> {
+        let produced: Self = response.json()?;
         if produced.results.iter().any(|position| Offset::new(position.offset).is_none()) {
-            return Err(answer.unexpected("an offset beyond 2^53 - 1"));
+            return Err(response.unexpected("it has an offset beyond 2^53 - 1, the maximum"));
         }
         let count = produced.results.len();
         if count != records && !(acks == Acks::None && count == 0) {
-            return Err(answer.unexpected(&format!("it has offsets of {count} records, not of {records}")));
+            return Err(response.unexpected(&format!("it has offsets of {count} records, not of {records} as sent")));
         }
         Ok(produced)
     }
@@ -150,16 +154,15 @@ fn record_count(batches: &Bytes) -> Option<u64> {
     Some(count)
 }
 
-/// The last record of a stream in one partition.
+/// The offset of the last record that a streaming produce request wrote to one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastOffset {
-    /// The partition.
     pub partition: u32,
     /// The offset of the last written record.
     pub offset: u64,
 }
 
-/// The result of writing a stream of lines.
+/// The result of a streaming produce request, whose body has one JSON record per line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducedLines {
     /// The number of written records.
@@ -167,19 +170,19 @@ pub struct ProducedLines {
     /// The last written record of each partition.
     #[serde(default)]
     pub last: Vec<LastOffset>,
-    /// The line at which the server stopped early, counted from 1.
+    /// The line of the request body at which the server stopped, counted from 1, if it did not process the whole body.
     #[serde(default)]
     pub stopped_at_line: Option<u64>,
 }
 
-/// Records as lines of JSON, for one stream.
+/// The body of a streaming produce request: records encoded as one line of JSON each.
 #[derive(Debug, Clone, Default)]
 pub struct Lines {
     bytes: Vec<u8>,
 }
 
 impl Lines {
-    /// Returns an empty stream.
+    /// Returns a request body with no records.
     pub const fn new() -> Self {
         Self { bytes: Vec::new() }
     }
@@ -192,11 +195,11 @@ impl Lines {
     pub fn push(&mut self, record: &NewRecord) -> Result<(), Error> {
         let start = self.bytes.len();
         let written = serde_json::to_writer(&mut self.bytes, record).map_err(|error| Error::Input(error.to_string()));
-        // A JSON value keeps its bytes, so line breaks between its tokens cannot be removed.
+        // JSON values are preserved byte for byte, so line breaks inside a value cannot be stripped.
         let is_one_line = !self.bytes[start..].iter().any(|byte| matches!(byte, b'\n' | b'\r'));
         let result = match written {
             Ok(()) if !is_one_line => {
-                Err(Error::Input("a JSON value spread over lines cannot be sent as a line".to_owned()))
+                Err(Error::Input("a JSON value with line breaks cannot be sent as a line; remove them".to_owned()))
             }
             other => other,
         };
@@ -208,12 +211,12 @@ impl Lines {
         Ok(())
     }
 
-    /// The number of bytes.
+    /// The size of the request body in bytes.
     pub const fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether there are no lines.
+    /// Whether the request body has no records.
     pub const fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
@@ -225,13 +228,13 @@ struct Envelope<'a> {
 }
 
 impl Client {
-    /// Writes records to a topic. Each goes to the partition that it names, or to that of its key. If one record is
-    /// invalid, none is written.
+    /// Writes records to a topic. Each record goes to the partition that it specifies, or else to its key's partition.
+    /// If any record is invalid, none is written.
     ///
     /// # Errors
-    /// Problems `record-rejected`, `record-too-large` and `topic-not-found`: nothing was written. Problems
-    /// `partial-write` and `write-timeout`: records may have been written. Errors of any call. After an error with
-    /// possible [`Error::side_effects`], a repeated call can write records twice.
+    /// After `record-rejected`, `record-too-large` or `topic-not-found`, nothing was written. After `partial-write` or
+    /// `write-timeout`, records may have been written. The common request errors also apply. If [`Error::side_effects`]
+    /// is `Possible`, a retry can create duplicates.
     pub async fn produce(
         &self,
         topic: &str,
@@ -245,7 +248,7 @@ impl Client {
     /// Writes records to one partition.
     ///
     /// # Errors
-    /// As [`Client::produce`], and a problem `partition-not-found`.
+    /// Same as [`Client::produce`], and `partition-not-found`.
     pub async fn produce_to(
         &self,
         topic: &str,
@@ -258,12 +261,13 @@ impl Client {
         Produced::read(&self.send(&options.on(call)).await?, options.acks, records.len())
     }
 
-    /// Writes records to one partition, unless a record stands at or after `expected_offset` or the log is shorter.
-    /// Markers and aborted records take offsets too, so the first record can get a later one.
+    /// Writes records to one partition, but only if the log has reached `expected_offset` and has no record at or after
+    /// it. Transaction markers and aborted records also occupy offsets, so the first record can get a higher offset.
     ///
     /// # Errors
-    /// A problem `offset-mismatch` with `records_end`, also after an earlier try whose answer was lost;
-    /// `transaction-conflict` while the partition has an open transaction; else as [`Client::produce_to`].
+    /// Fails with `offset-mismatch`, which includes `records_end`, if the condition is not met. This also happens on a
+    /// retry of a successful write whose response was lost. Fails with `transaction-conflict` while the partition has
+    /// an open transaction. See also [`Client::produce_to`].
     pub async fn produce_at(
         &self,
         topic: &str,
@@ -281,8 +285,8 @@ impl Client {
     /// Writes a stream of records. The server writes it in parts as it arrives.
     ///
     /// # Errors
-    /// A problem whose extras have `committed_records`, the number of written records, and `line`, where the server
-    /// stopped; errors of any call.
+    /// A problem's `extras` contain `committed_records`, the number of written records, and `line`, where the server
+    /// stopped. The common request errors also apply.
     pub async fn produce_lines(
         &self,
         topic: &str,
@@ -294,11 +298,11 @@ impl Client {
         self.send(&options.on(call)).await?.json()
     }
 
-    /// Writes stored batches, as [`crate::batch::encode`] returns them, to one partition: all or none.
+    /// Atomically writes stored batches, as returned by [`crate::batch::encode`], to one partition.
     ///
     /// # Errors
-    /// Problems `corrupt-batch`, `record-rejected` and `record-too-large`: nothing was written. [`Error::BadResponse`]
-    /// if the offsets in the response do not match the records. Otherwise as [`Client::produce_to`].
+    /// After `corrupt-batch`, `record-rejected` or `record-too-large`, nothing was written. [`Error::BadResponse`] if
+    /// the offsets in the response do not match the records. See also [`Client::produce_to`].
     pub async fn produce_batches(
         &self,
         topic: &str,
@@ -312,13 +316,14 @@ impl Client {
         AppendedBatches::read(&self.send(&options.on(call)).await?, options.acks, records)
     }
 
-    /// Writes batches that were fetched from a log to one partition, at the offsets and with the timestamps that they
-    /// have. All are written, or none, and only if the partition's log ends at `expected_offset`. Offsets from there on
-    /// that no batch has stay without records. Producer ids are dropped.
+    /// Copies batches fetched from another log to one partition, preserving their offsets and timestamps. The write is
+    /// atomic, and happens only if the partition's log ends at `expected_offset`. Offsets that no batch covers remain
+    /// empty. Producer ids are dropped.
     ///
     /// # Errors
-    /// A problem `offset-mismatch` if the log ends elsewhere, as it does after an earlier try whose answer was lost;
-    /// `corrupt-batch`, `record-rejected`, `body-too-large`; else as [`Client::produce_batches`].
+    /// Fails with `offset-mismatch` if the log ends elsewhere, for example on a retry of a successful write whose
+    /// response was lost. Can also fail with `corrupt-batch`, `record-rejected` or `body-too-large`. See also
+    /// [`Client::produce_batches`].
     pub async fn copy_batches(
         &self,
         topic: &str,
@@ -333,7 +338,7 @@ impl Client {
     }
 }
 
-/// The offset behind the last batch. `None` if the bytes are invalid; the server will report that.
+/// The offset after the last batch. `None` if the bytes are invalid; the server will report that.
 fn end_of(batches: &Bytes) -> Option<u64> {
     let last = StoredBatches::new(batches.clone()).last()?.ok()?;
     Some(last.header.last_offset().get() + 1)
@@ -345,7 +350,7 @@ mod tests {
     use crate::record::Value;
     use serde_json::value::RawValue;
 
-    /// Offsets that cannot belong to the sent records are no acknowledgement.
+    /// A response whose offsets do not match the sent records is not treated as an acknowledgement.
     #[test]
     fn inconsistent_acknowledgements() {
         let accepts = |base_offset, last_offset, is_duplicate, acks, records| {
@@ -387,7 +392,7 @@ mod tests {
         }
     }
 
-    /// A record is one line with the exact bytes of its value. A value with line breaks is refused.
+    /// A record is one line with the exact bytes of its value. A value with line breaks is rejected.
     #[test]
     fn a_record_is_a_line() {
         let mut lines = Lines::new();

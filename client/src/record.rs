@@ -1,4 +1,4 @@
-//! Records and their JSON forms. Values keep their exact bytes.
+//! Record types and their JSON encoding. Values are preserved byte for byte.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use tidegate_types::Encoding;
 use tidegate_types::record::schedule;
 
-/// A value, and the form in which the API writes it.
+/// A record's value. The variant determines how the value is represented in the JSON API.
 #[derive(Debug, Clone)]
 pub enum Value {
     /// JSON, with its exact bytes.
@@ -57,7 +57,7 @@ impl Value {
 }
 
 impl PartialEq for Value {
-    /// Equal values have the same form and the same bytes.
+    /// Two values are equal if they are the same variant and have the same bytes.
     fn eq(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other) && self.as_bytes() == other.as_bytes()
     }
@@ -66,7 +66,6 @@ impl PartialEq for Value {
 /// One header. Names need not be unique, and the order is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The name.
     pub name: String,
     /// The value, if there is one.
     pub value: Option<Bytes>,
@@ -83,7 +82,7 @@ impl Serialize for Header {
     }
 }
 
-/// Writes bytes as text if they are UTF-8, otherwise as base64 under another name.
+/// Serializes bytes as text if they are valid UTF-8, and otherwise as base64 under a different field name.
 fn serialize_bytes<M: SerializeMap>(
     map: &mut M,
     bytes: &[u8],
@@ -101,13 +100,12 @@ fn serialize_bytes<M: SerializeMap>(
 pub struct NewRecord {
     /// The key, if there is one. It may be empty.
     pub key: Option<Bytes>,
-    /// The value.
     pub value: Value,
     /// The headers, in order.
     pub headers: Vec<Header>,
-    /// Milliseconds since 1970; `None` means the server's time.
+    /// The record's timestamp in milliseconds since 1970; `None` means the server's time.
     pub timestamp: Option<i64>,
-    /// The partition; `None` means that of the key.
+    /// The partition to write to. If `None`, the partition is chosen from the key.
     pub partition: Option<u32>,
 }
 
@@ -163,13 +161,13 @@ impl NewRecord {
         self.header(schedule::DELIVER_AT, millis.to_string())
     }
 
-    /// Sets the time from which no queue delivers the record, in milliseconds since 1970.
+    /// Sets the record's expiry time, in milliseconds since 1970. Queues do not deliver the record from then on.
     #[must_use]
     pub fn expires_at(self, millis: i64) -> Self {
         self.header(schedule::EXPIRES_AT, millis.to_string())
     }
 
-    /// Sets the priority for queues with that order. 9 goes first, 0 last, and the default is 4.
+    /// Sets the priority, for queues with the order `priority`. 9 is delivered first and 0 last. The default is 4.
     #[must_use]
     pub fn priority(self, level: u8) -> Self {
         self.header(schedule::PRIORITY, level.to_string())
@@ -199,7 +197,6 @@ impl Serialize for NewRecord {
 /// A stored record.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
-    /// The partition.
     pub partition: u32,
     /// The offset in the partition.
     pub offset: u64,
@@ -207,15 +204,14 @@ pub struct Record {
     pub timestamp: i64,
     /// The key, if there is one.
     pub key: Option<Bytes>,
-    /// The value.
     pub value: Value,
     /// The headers, in order.
     pub headers: Vec<Header>,
 }
 
 impl Record {
-    /// Copies a record of a stored batch. Its encoding is only a hint: an invalid JSON value becomes text, and invalid
-    /// text becomes bytes.
+    /// Copies a record out of a binary batch. The value's declared encoding is only a hint: invalid JSON is returned as
+    /// text, and invalid text as bytes.
     pub fn from_stored(partition: u32, record: &tidegate_types::Record<'_>) -> Self {
         let header = |h: tidegate_types::record::Header<'_>| Header {
             name: h.name.to_owned(),
@@ -232,7 +228,7 @@ impl Record {
     }
 }
 
-/// A record as JSON. Fields of newer servers are ignored.
+/// A record in the JSON format of the HTTP API. Unknown fields are ignored, because newer servers may add some.
 #[derive(Deserialize)]
 pub(crate) struct WireRecord {
     pub(crate) topic: Option<String>,
@@ -241,7 +237,7 @@ pub(crate) struct WireRecord {
     timestamp: i64,
     key: Option<String>,
     key_base64: Option<String>,
-    /// `null` is a valid value, not an absent one.
+    /// The record's value if it is JSON. A JSON `null` is kept as a value, rather than read as `None`.
     #[serde(default, deserialize_with = "present")]
     value: Option<Box<RawValue>>,
     text: Option<String>,
@@ -268,7 +264,7 @@ fn from_either<E: serde::de::Error>(text: Option<String>, base64: Option<String>
         (Some(text), None) => Ok(Some(text.into())),
         (None, Some(base64)) => Ok(Some(BASE64.decode(base64).map_err(E::custom)?.into())),
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err(E::custom("both text and base64 are given")),
+        (Some(_), Some(_)) => Err(E::custom("both text and base64 are given for a record's key or header")),
     }
 }
 
@@ -285,7 +281,7 @@ impl Record {
             (None, Some(text), None, false) => Value::Text(text),
             (None, None, Some(base64), false) => Value::Bytes(BASE64.decode(base64).map_err(E::custom)?.into()),
             (None, None, None, true) => Value::Tombstone,
-            _ => return Err(E::custom("a record has exactly one of value, text, base64 and tombstone")),
+            _ => return Err(E::custom("a record needs exactly one of value, text, base64 and tombstone")),
         };
         let header = |h: WireHeader| Ok(Header { name: h.name, value: from_either(h.value, h.base64)? });
         Ok(Self {

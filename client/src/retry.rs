@@ -1,4 +1,5 @@
-//! Repeats the calls of transactions and queues, and keeps their last error true.
+//! Retries transaction and queue requests. The final error reports possible side effects of any attempt, not only the
+//! last one.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -12,24 +13,26 @@ use crate::error::Error;
 use crate::transport::backoff::backoff;
 use crate::transport::call::{Call, HttpResponse};
 
-/// The longest time for which a call is repeated. A server remembers a key for twice as long.
+/// The maximum time for which a request is retried. A server remembers an idempotency key for twice as long.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
-/// The pause before the first retry. A conflict with another transaction often ends within it.
+/// The delay before the first retry. It is short, because a conflict with another transaction often clears in this
+/// time.
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A new value for `Idempotency-Key`.
 pub(crate) fn new_key() -> String {
-    // The operating system seeds this. A program can give `fastrand` the same seed in each run.
+    // `RandomState` is seeded by the operating system. `fastrand` could repeat keys if the application fixes its seed.
     let random = RandomState::new();
     format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
 }
 
-/// Sends a call that is safe to repeat. Temporary errors are retried for the client's time limit.
+/// Sends a request that is safe to retry, and retries transient errors until the request's timeout has passed, but for
+/// at most five minutes.
 pub(crate) async fn send(client: &Client, call: &Call) -> Result<HttpResponse, Error> {
     let time = client.router().transport().timeout_of(call).min(RETRY_TIME_MAX);
     let deadline = Instant::now() + time;
-    // Timers stand still while a computer sleeps, but the server forgets the key.
+    // Also check the wall clock. Timers stop while the machine sleeps, but the idempotency key still expires.
     let clock = SystemClock::new();
     let wall_deadline = clock.wall().after(RETRY_TIME_MAX);
 
@@ -57,8 +60,9 @@ pub(crate) async fn send(client: &Client, call: &Call) -> Result<HttpResponse, E
     }
 }
 
-/// The error of a call whose earlier attempt may have an `unclear` outcome. Only a permanent conflict rules out that
-/// attempt too: the server looks for the earlier result before it reports one.
+/// Builds the final error of a retried request. If an earlier attempt had an unknown outcome (`unclear`), the `last`
+/// error is marked as having possible side effects. A permanent conflict (409) is not marked: had the earlier attempt
+/// succeeded, the server would have returned that attempt's result instead of a conflict.
 fn of_all_attempts(last: Error, unclear: Option<Error>) -> Error {
     let Some(unclear) = unclear else { return last };
     let Error::Problem(mut problem) = last else { return unclear };

@@ -25,9 +25,9 @@ use crate::error::Error;
 use crate::producer::{Delivery, Producer, ProducerError};
 use crate::record::{Header, NewRecord, Value};
 
-/// Converts a `T` into a value. For keys, the value's bytes are used.
+/// Serializes a `T` as a record value. A key is serialized in the same way, and only the resulting bytes are used.
 pub trait Serializer<T: ?Sized> {
-    /// Returns the value.
+    /// Serializes `value` as a record value.
     ///
     /// # Errors
     /// [`Error::Input`] if `value` cannot be converted.
@@ -43,7 +43,7 @@ pub trait Deserializer<T> {
     fn deserialize(&self, encoding: Encoding, bytes: &[u8]) -> Result<T, Error>;
 }
 
-/// JSON.
+/// Serializes and deserializes values as JSON.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Json;
 
@@ -59,7 +59,7 @@ impl<T: DeserializeOwned> Deserializer<T> for Json {
     }
 }
 
-/// UTF-8 text.
+/// Serializes and deserializes strings as UTF-8.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Text;
 
@@ -75,7 +75,7 @@ impl Deserializer<String> for Text {
     }
 }
 
-/// Bytes without conversion.
+/// Passes bytes through unchanged.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Raw;
 
@@ -97,7 +97,7 @@ impl Deserializer<Vec<u8>> for Raw {
     }
 }
 
-/// The bytes of a value, for a key.
+/// Returns the bytes of a serialized value for use as a key.
 fn key_bytes(value: Value) -> Option<Bytes> {
     match value {
         Value::Json(json) => Some(Box::<str>::from(json).into_boxed_bytes().into()),
@@ -121,7 +121,7 @@ impl<K, V> TypedProducer<K, V> {
         Self { producer, keys, values }
     }
 
-    /// The producer, for flush, close and metrics.
+    /// Returns the underlying producer, for calling `flush`, `close` or `metrics`.
     pub const fn producer(&self) -> &Producer {
         &self.producer
     }
@@ -150,9 +150,7 @@ impl<K, V> TypedProducer<K, V> {
 /// A record with its converted key and value.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TypedRecord<A, B> {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: u32,
     /// The offset in the partition.
     pub offset: u64,
@@ -180,7 +178,7 @@ impl<K, V> TypedConsumer<K, V> {
         Self { consumer, keys, values }
     }
 
-    /// The consumer, for seek, pause and position.
+    /// Returns the underlying consumer, for calling `seek`, `pause` or `position`.
     pub const fn consumer(&mut self) -> &mut Consumer {
         &mut self.consumer
     }
@@ -188,7 +186,7 @@ impl<K, V> TypedConsumer<K, V> {
     /// Returns the next records, like [`Consumer::next`].
     ///
     /// # Errors
-    /// [`Error::Input`] with the offset of a record that cannot be converted. The position is then behind its batch;
+    /// [`Error::Input`] with the offset of a record that cannot be converted. The position is then after its batch;
     /// [`Consumer::seek`] can go back. Errors of [`Consumer::next`].
     pub async fn next<A, B>(&mut self) -> Result<Option<Vec<TypedRecord<A, B>>>, ConsumerError>
     where

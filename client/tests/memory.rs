@@ -1,4 +1,5 @@
-//! The memory of a producer while its node is away. The test needs its own process, because it measures the process.
+//! Tests a producer's memory use while its node is unavailable. The test has its own binary because it measures the
+//! memory of the whole process.
 
 #![allow(clippy::unwrap_used, reason = "a failure here is a failed test")]
 
@@ -21,7 +22,7 @@ fn resident_bytes() -> usize {
     pages * 4_096
 }
 
-/// A producer that has the topic's route, and whose node does not answer.
+/// A producer that has the topic's route, and whose node does not respond.
 async fn orphan(buffer_bytes: usize, linger: Duration) -> Producer {
     let fake = Fake::start(|line: &str, _: &[u8]| match line {
         line if line.contains("/nodes") => Says::Json(200, cluster(&[])),

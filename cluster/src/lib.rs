@@ -1,9 +1,9 @@
-//! Topics and partitions: who leads them, how records are written and read, and what an acknowledgement means
-//! ([`Acks`]).
+//! The broker core. It manages topics and partitions: which node leads them, how records are written and read, and what
+//! an acknowledgement guarantees ([`Acks`]).
 //!
-//! Protocols use the [`Gateway`] and nothing behind it.
+//! Protocol handlers use this crate only through the [`Gateway`].
 //!
-//! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
+//! The modules form layers, and each module uses only lower layers. `docs/ARCHITECTURE.md` lists them in order.
 
 pub mod broker;
 pub mod coordinator;

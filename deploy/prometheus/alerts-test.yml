@@ -80,8 +80,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: tidegate, instance: a}
             exp_annotations:
-              summary: "10% of the requests to a fail"
-              description: "The dashboard shows the status codes: 503 is overload, a stop, a full disk, or a partition that takes no writes; 504 a slow disk; 500 is in the node's log with its `request_id`."
+              summary: "10% of the requests to a are failing"
+              description: "Check the status codes on the dashboard. 503 means overload, a shutdown, a full disk, or a partition that rejects writes. 504 points to a slow disk. For 500, search the node's log for the `request_id`."
               runbook: docs/guide/alerts.md#tidegaterequestsfail
   # One dead node raises one alert.
   - interval: 1m
@@ -115,5 +115,5 @@ tests:
           - exp_labels: {severity: ticket, job: tidegate, instance: a}
             exp_annotations:
               summary: "A follower of a is 3s behind"
-              description: "Writes with `acks=all` wait for it while it is in sync. Check the disks and the network of the other nodes."
+              description: "As long as the follower counts as in sync, it delays writes with `acks=all`. Check the other nodes' disks and network."
               runbook: docs/guide/alerts.md#tidegatefollowerslow

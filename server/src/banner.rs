@@ -6,7 +6,7 @@ use tidegate_cluster::KafkaAddress;
 
 const CURL: &str = "curl -H \"Authorization: Bearer $TIDEGATE_TOKEN\"";
 
-/// Returns three commands for a shell: create a topic, write a record, read it. They can be repeated.
+/// Returns three example `curl` commands, which create a topic, write a record and read it. They can be run repeatedly.
 fn curl_lines(base_url: &str) -> [String; 3] {
     [
         format!("curl -X PUT {base_url}/v1/topics/hello -d '{{\"partitions\":1}}'"),
@@ -17,20 +17,20 @@ fn curl_lines(base_url: &str) -> [String; 3] {
     ]
 }
 
-/// What the text says about credentials.
+/// What the startup banner tells the user about credentials.
 #[derive(Debug, Clone, Copy)]
 pub enum Credentials<'k> {
-    /// The node needs none.
+    /// The node does not require credentials.
     None,
-    /// The node needs them, and they exist already.
+    /// The node requires credentials, and the administrator's key already existed.
     Existing,
-    /// This start has made the administrator's key, and the text goes to a terminal.
+    /// The administrator's key was just generated, and is shown because the output is a terminal.
     New(&'k str),
-    /// This start has made the administrator's key, and the text may end in a log.
+    /// The administrator's key was just generated, but is not shown because the output may end up in a log.
     NewInFile,
 }
 
-/// Returns the whole text.
+/// Returns the banner that `tidegate serve` prints when the node is ready.
 pub fn text(
     version: &str,
     data_dir: &Path,
@@ -40,10 +40,9 @@ pub fn text(
 ) -> String {
     let (note, curl) = match credentials {
         Credentials::None => (String::new(), "curl"),
-        Credentials::Existing => (
-            "Requests need a token in TIDEGATE_TOKEN; `tidegate login` keeps one for the commands.\n\n".to_owned(),
-            CURL,
-        ),
+        Credentials::Existing => {
+            ("Requests need a token in TIDEGATE_TOKEN; `tidegate login` stores one for the CLI.\n\n".to_owned(), CURL)
+        }
         Credentials::NewInFile => {
             let file = crate::first_key::path(data_dir);
             (format!("The API key of the user admin is in {}. Put it into TIDEGATE_TOKEN.\n\n", file.display()), CURL)
@@ -64,6 +63,6 @@ pub fn text(
     let kafka = kafka.map(|address| format!("  kafka    {address}\n")).unwrap_or_default();
     format!(
         "tidegate {version} is ready\n  address  {base_url}\n{kafka}  data     {data_dir}\n  console  {base_url}/console/\n  docs     {base_url}/docs\n\n\
-         {note}Make a topic, write a record, read it back:\n  {create}\n  {produce}\n  {fetch}\n\nCtrl-C stops it; what was acknowledged stays.\n"
+         {note}Create a topic, write a record, read it back:\n  {create}\n  {produce}\n  {fetch}\n\nCtrl-C stops the node. Acknowledged records are kept.\n"
     )
 }

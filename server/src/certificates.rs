@@ -1,14 +1,15 @@
-//! Loads the TLS files of a listener, and loads them again when their contents change.
+//! Loads a listener's TLS files, and reloads them when they change.
 //!
-//! Contents are compared, and not times of modification. So it does not matter whether a file is overwritten, renamed,
-//! or behind a link.
+//! Changes are detected by comparing contents rather than modification times, so it does not matter whether a file is
+//! overwritten, renamed, or reached through a symbolic link.
 
 use tidegate_api::tls::{Pem, Tls, TlsPurpose, TlsReplacer, TlsSettings};
 
 use crate::config::TlsFiles;
 use crate::start::{StartError, off_runtime};
 
-/// Loads the files, if there are any. A task checks them for changes until the result and its clones are dropped.
+/// Loads a listener's TLS files, if any are configured. A task reloads them when they change, until the result and its
+/// clones are dropped.
 pub(crate) async fn watch(files: Option<&TlsFiles>) -> Result<Option<Tls>, StartError> {
     let Some(files) = files else { return Ok(None) };
     let pem = read(files).await.map_err(StartError::Tls)?;
@@ -43,7 +44,7 @@ async fn reload(files: TlsFiles, mut loaded: Pem, replacer: TlsReplacer) {
             }
             Err(reason) if refused.as_ref() != Some(&found) => {
                 metrics::counter!("tidegate_tls_reload_failures_total", "listener" => listener(&files)).increment(1);
-                tracing::warn!("the changed TLS files are not used, and the previous ones stay: {reason}");
+                tracing::warn!("the changed TLS files are not used, and the previous ones remain in effect: {reason}");
                 refused = Some(found);
             }
             Err(_) => {}

@@ -1,7 +1,8 @@
-//! The first API key of a cluster whose clients need credentials.
+//! Creates the administrator's first API key in a cluster that requires credentials.
 //!
-//! The key is synced to its file before the metadata gets its hash. So no crash leaves a cluster whose only key nobody
-//! has. If several nodes start together, the metadata accepts one key, and the other nodes remove their files.
+//! The key is synced to its file before its hash is stored in the metadata, so a crash cannot leave a cluster whose
+//! only key is lost. If several nodes start together, the metadata accepts one key, and the other nodes remove their
+//! files.
 //!
 //! A key that the operator has supplied is neither written nor shown.
 
@@ -15,16 +16,17 @@ use crate::config::Config;
 use crate::start::{StartError, off_runtime};
 
 const FILE: &str = "admin.token";
-/// An error of the quorum leaves the outcome open, and the same key can be proposed again.
+/// The maximum number of attempts to store the administrator's API key in the metadata. After a quorum error the
+/// outcome is unknown, but proposing the same key again is safe.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The file with the key.
+/// The path of `admin.token`, the file with the administrator's generated API key.
 pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }
 
-/// Creates the user `admin` and its key, if that user is missing or if the start recovers it. Returns the key if this
-/// node has made it.
+/// Creates the user `admin` and its key, if that user is missing or `auth.admin.recover` is set. Returns the key if
+/// this node generated it.
 pub(crate) async fn create(node: &Gateway, config: &Config) -> Result<Option<TokenSecret>, StartError> {
     let recovers = config.access.recovers_admin;
     let is_needed = recovers || node.describe_accounts()?.user(&Principal::ADMIN).is_none();
@@ -36,13 +38,15 @@ pub(crate) async fn create(node: &Gateway, config: &Config) -> Result<Option<Tok
         tracing::info!("the user admin has the API key of auth.admin.token.file");
     } else if node.describe_accounts()?.token(supplied.id()).is_none() {
         tracing::warn!(
-            "the key of auth.admin.token.file is not valid, because the user admin exists already; auth.admin.recover adds it"
+            "the key in auth.admin.token.file was not added, because the user admin exists already; set \
+             auth.admin.recover=true to add it"
         );
     }
     Ok(None)
 }
 
-/// Makes a key and keeps it in its file. Returns `None` if another node was first.
+/// Generates the administrator's API key and saves it in `admin.token`. Returns `None` if another node's key was
+/// accepted first.
 async fn generate(node: &Gateway, data_dir: &Path, recovers: bool) -> Result<Option<TokenSecret>, StartError> {
     let secret = node.new_secret()?;
     let file = path(data_dir);
@@ -60,7 +64,7 @@ async fn generate(node: &Gateway, data_dir: &Path, recovers: bool) -> Result<Opt
     Ok(created?.then_some(secret))
 }
 
-/// Returns whether `secret` is a key afterwards.
+/// Asks the metadata quorum to store `secret` as the administrator's API key. Returns whether it is now a valid key.
 async fn propose(node: &Gateway, secret: &TokenSecret, recovers: bool) -> Result<bool, StartError> {
     let mut created = node.create_admin(secret, !recovers).await;
     for _ in 1..ATTEMPTS_MAX {

@@ -1,4 +1,4 @@
-//! The node's port for Kafka's clients.
+//! Binds and serves the node's port for Kafka clients.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use crate::config::{Address, KafkaListener};
 use crate::start::{StartError, advertised_address};
 
-/// A bound port that serves no requests yet.
+/// The listening socket for Kafka clients, which is bound but serves no requests yet.
 #[derive(Debug)]
 pub(crate) struct KafkaPort {
     listener: TcpListener,
@@ -24,13 +24,15 @@ impl KafkaPort {
         self.listener.local_addr().ok()
     }
 
-    /// Binds the address. Returns `None` without one, or if the default port is in use.
+    /// Binds the Kafka listener. Returns `None` if the node has none, or if it uses the default port and that is taken.
     pub(crate) async fn bind(config: Option<&KafkaListener>) -> Result<Option<Self>, StartError> {
         let Some(KafkaListener { address, advertised, is_default }) = config else { return Ok(None) };
         let refuse = |source| StartError::Listen { address: address.clone(), source };
         let listener = match listen(&address.host, address.port).await {
             Err(error) if *is_default && error.kind() == ErrorKind::AddrInUse => {
-                tracing::warn!("{address} is in use, so the node serves no Kafka clients; --kafka-listen sets a port");
+                tracing::warn!(
+                    "{address} is in use, so the node serves no Kafka clients; choose another port with --kafka-listen"
+                );
                 return Ok(None);
             }
             bound => bound.map_err(refuse)?,
@@ -42,7 +44,8 @@ impl KafkaPort {
         Ok(Some(Self { listener, advertised: KafkaAddress { host, port } }))
     }
 
-    /// Closes each new connection, so that its client tries another node and does not wait for this one to start.
+    /// Closes each new Kafka connection while the node is starting, so that the client tries another node instead of
+    /// waiting.
     pub(crate) async fn refuse_clients(port: Option<&Self>) -> Infallible {
         if let Some(port) = port {
             // After an error, connections wait in the system's queue.
@@ -51,7 +54,8 @@ impl KafkaPort {
         std::future::pending().await
     }
 
-    /// Serves clients with the accounts, the TLS and the limits of HTTP. The task ends after the node has drained.
+    /// Starts serving Kafka clients with the same accounts, TLS settings and limits as the HTTP listener. The task ends
+    /// when the node shuts down.
     pub(crate) fn serve(self, gateway: Gateway, http: &ApiState, http_address: String) -> JoinHandle<()> {
         let shared = http.config();
         let config = KafkaConfig {

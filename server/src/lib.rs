@@ -2,7 +2,7 @@
 //! code or files.
 //!
 //! ```text
-//!   tidegate serve     config ─> telemetry ─> node: bind ─> answer 503 ─> recover ─> serve requests
+//!   tidegate serve     config ─> telemetry ─> node: bind ─> return 503 ─> recover ─> serve requests
 //!   tidegate topic …   tidegate_cli ─> tidegate_client ─> HTTP
 //! ```
 //!
@@ -19,7 +19,7 @@
 //! | [`telemetry`] | log lines and metrics |
 //! | [`notify`] | messages to systemd |
 //! | [`banner`] | the text that `serve` prints when the node is ready |
-//! | [`panic_hook`] | a panic ends the process |
+//! | [`panic_hook`] | aborting the process after a panic |
 
 pub mod banner;
 mod certificates;

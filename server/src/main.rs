@@ -1,4 +1,4 @@
-//! The binary `tidegate`.
+//! The entry point of the `tidegate` binary.
 
 use std::process::ExitCode;
 

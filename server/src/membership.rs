@@ -1,5 +1,5 @@
-//! A node's part in its cluster: the metadata quorum and, if the node has peers, their listener and the controller's
-//! tasks.
+//! Starts and stops the components that make a node a cluster member: the metadata quorum and, if the node has peers,
+//! the peer listener and the controller tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,10 +26,10 @@ use crate::certificates;
 use crate::config::{Config, PeerConfig};
 use crate::start::{StartError, advertised_address, off_runtime, random, random_uuid};
 
-/// How long a founder of a new cluster waits for the others before it serves clients.
+/// How long an initial voter of a new cluster waits for the others before it serves clients.
 const INITIAL_VOTERS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The running parts.
+/// The running metadata quorum and peer components.
 #[derive(Debug)]
 pub(crate) struct Membership {
     quorum: Arc<RaftQuorum>,
@@ -37,11 +37,12 @@ pub(crate) struct Membership {
     peers: Option<Peers>,
 }
 
-/// The parts of a node that has a peer listener.
+/// The components that run only if the node has a listener for other nodes.
 #[derive(Debug)]
 struct Peers {
     address: String,
-    /// The founders, if this is the first start of one of them.
+    /// The voters that bootstrap a new cluster together. Set only if this node is one of them and is starting for the
+    /// first time, in which case it waits for the others before it serves clients.
     awaited: BTreeSet<NodeId>,
     controller: Arc<Controller>,
     service: Arc<PeerService>,
@@ -50,8 +51,7 @@ struct Peers {
 }
 
 impl Membership {
-    /// Opens the metadata store. A node with an empty one founds a cluster at once unless its configuration names other
-    /// nodes.
+    /// Opens the metadata store. If it is empty and the configuration names no other nodes, bootstraps a new cluster.
     pub(crate) async fn start(config: &Config, store: &Store, clock: Arc<SteadyClock>) -> Result<Self, StartError> {
         let belongs_to = store.identity().cluster_id;
         if let Some((configured, actual)) =
@@ -114,8 +114,8 @@ impl Membership {
         Ok(Self { quorum, transport, peers: Some(Peers { address, awaited, controller, service, stop, listener }) })
     }
 
-    /// Waits until the node is a member of a cluster with a controller. `waiting` gets each new reason for the wait,
-    /// and `None` at its end.
+    /// Waits until the node is a member of a cluster with a controller. The `waiting` callback receives each new reason
+    /// for the delay, and `None` when the wait is over.
     pub(crate) async fn join(&self, waiting: impl Fn(Option<String>)) -> Result<(), StartError> {
         let Some(peers) = &self.peers else { return Ok(()) };
         let mut statuses = peers.controller.status();
@@ -135,8 +135,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Answers the followers of the broker's partitions from now on. In a new cluster it then waits for the other
-    /// founders, because a topic that is created before they have registered gets fewer replicas.
+    /// Starts serving the followers of the broker's partitions. In a new cluster, this then waits for the other initial
+    /// voters, because a topic created before they have registered would get fewer replicas.
     pub(crate) async fn serve_partitions(&self, broker: &Broker) {
         let Some(peers) = &self.peers else { return };
         peers.service.set_broker(broker);
@@ -146,8 +146,8 @@ impl Membership {
         let _ = tokio::time::timeout(INITIAL_VOTERS_TIMEOUT, metadata.wait_for(has_all)).await;
     }
 
-    /// Waits until the node has to end: the cluster no longer accepts it, or its metadata store has failed. Returns the
-    /// reason.
+    /// Waits until the node must exit, because the cluster no longer accepts it or its metadata store has failed.
+    /// Returns the reason.
     pub(crate) async fn until_ended(&self) -> String {
         tokio::select! {
             reason = self.until_refused() => reason,
@@ -157,7 +157,7 @@ impl Membership {
 
     async fn until_failed(&self) -> String {
         format!(
-            "the metadata store has failed, so the node ends; check its disk, and start it again: {}",
+            "the metadata store has failed, so the node exits; check its disk, and start it again: {}",
             self.quorum.until_failed().await
         )
     }
@@ -190,7 +190,7 @@ impl Membership {
         self.peers.as_ref().map(|peers| peers.address.clone())
     }
 
-    /// Stops all parts, and closes the metadata store.
+    /// Stops the metadata quorum and the components that talk to other nodes, and closes the metadata store.
     pub(crate) async fn stop(self) {
         if let Some(peers) = self.peers {
             peers.controller.stop().await;
@@ -202,7 +202,7 @@ impl Membership {
     }
 }
 
-/// With `new_cluster`, an empty store founds that cluster.
+/// Starts the metadata quorum. If the store is empty and `new_cluster` is given, bootstraps that cluster.
 async fn start_quorum(
     config: &Config,
     store: &Store,

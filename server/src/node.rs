@@ -1,14 +1,13 @@
 //! Starts the parts of a node in order, and stops them in reverse order.
 //!
 //! ```text
-//!   start   directory (locked) ─> bind ─> answer 503 starting ─> metadata ─> join the cluster
-//!           ─> broker: recover ─> answer
+//!   start   directory (locked) ─> bind ─> return 503 starting ─> metadata ─> join the cluster
+//!           ─> broker: recover ─> serve
 //!   stop    leaders move ─> broker drains (503 draining, long polls answered) ─> connections finish
 //!           ─> broker ─> metadata ─> directory
 //! ```
 //!
-//! The node answers every HTTP request while it starts and while it stops. It closes the connections of Kafka's
-//! clients then.
+//! While the node starts or stops, it still responds to every HTTP request, but closes connections from Kafka clients.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,7 +37,7 @@ use crate::{certificates, first_key, open_files, telemetry};
 /// The files of the web console, as `build.rs` lists them.
 const CONSOLE: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
 
-/// A node that answers every request with 503 `starting`.
+/// A node that has bound its port but not yet recovered its logs. It responds to every request with 503 `starting`.
 #[derive(Debug)]
 pub struct Listening {
     parts: Parts,
@@ -47,7 +46,7 @@ pub struct Listening {
     serving: Serving,
 }
 
-/// The parts of a listening node.
+/// The components that a node creates before it recovers its logs.
 #[derive(Debug)]
 struct Parts {
     config: Config,
@@ -56,7 +55,7 @@ struct Parts {
     kafka: Option<KafkaPort>,
 }
 
-/// The tasks besides the broker.
+/// The background tasks that run independently of the broker, such as the task that accepts HTTP connections.
 #[derive(Debug)]
 struct Serving {
     stop: oneshot::Sender<()>,
@@ -65,7 +64,7 @@ struct Serving {
 }
 
 impl Serving {
-    /// Refuses new connections, and waits for the responses of the others.
+    /// Stops accepting connections, and waits for the responses in progress on existing ones.
     async fn finish(self) {
         // The task may have ended already.
         let _ = self.stop.send(());
@@ -83,7 +82,7 @@ pub struct Node {
     broker: Broker,
     membership: Membership,
     serving: Serving,
-    /// The task that serves Kafka's clients.
+    /// The task that serves Kafka clients.
     kafka: Option<JoinHandle<()>>,
     sampling: JoinHandle<()>,
     /// The tasks of the queues that the node coordinates.
@@ -156,7 +155,7 @@ impl Node {
         tracing::info!(
             connections = config.limits.connections,
             partitions = config.limits.partitions,
-            "at most this number, because of the limit of open files (ulimit -Hn)"
+            "these maximums follow from the limit of open files (ulimit -Hn)"
         );
         let parts = Parts { config: config.clone(), clock: steady, address, kafka };
         Ok(Listening { parts, store, state, serving: Serving { stop, connections, upkeep } })
@@ -172,12 +171,12 @@ impl Node {
         base_url(self.scheme, self.address)
     }
 
-    /// The address that Kafka's clients are told to use, if the node has a listener for them.
+    /// The address that Kafka clients are told to use, if the node has a listener for them.
     pub fn kafka_address(&self) -> Option<&KafkaAddress> {
         self.broker.config().kafka_address.as_ref()
     }
 
-    /// The administrator's API key, if this start has made it.
+    /// The administrator's API key, if the node generated it during this startup.
     pub const fn first_key(&self) -> Option<&TokenSecret> {
         self.first_key.as_ref()
     }
@@ -188,14 +187,14 @@ impl Node {
         self.membership.until_ended().await
     }
 
-    /// Stops the node: has other nodes take over its partitions, refuses new requests, answers those in progress, and
-    /// syncs and closes all files.
+    /// Stops the node: hands its partitions over to other nodes, rejects new requests, completes requests in progress,
+    /// and syncs and closes all files.
     pub async fn stop(self) {
-        // The answers of endpoints still have to reach their coordinators.
+        // Stop pushes first, because the endpoints' responses must still reach the queue coordinators.
         self.stop_pushing.cancel();
         let _ = self.pushing.await;
         self.broker.hand_over().await;
-        // A draining broker takes no records, so the audit events are written before. The task is never cancelled.
+        // Write the audit events first, because a draining broker accepts no records. The task is never cancelled.
         drop(self.stop_auditing);
         let _ = self.auditing.await;
         self.broker.drain();
@@ -319,8 +318,8 @@ impl Parts {
         }
     }
 
-    /// Logs a warning for each config of the cluster that differs from what this node was given, which is only used for
-    /// a new cluster.
+    /// Warns about each cluster config whose value differs from this node's configuration. The node's values apply only
+    /// to a new cluster.
     fn warn_of_other_defaults(&self, broker: &Broker) {
         let agreed = broker.metadata().image.config.clone().unwrap_or_default();
         for setting in &self.config.cluster {
@@ -393,7 +392,10 @@ async fn open_directory(config: &Config) -> Result<Store, StartError> {
         let store = Store::open(Arc::new(RealIo), &data_dir, node_id, directory_id)?;
         make_metadata_directory(&RealIo, &store.metadata_path())?;
         if is_open_to_others(&RealIo, &data_dir) {
-            tracing::warn!(data_dir = %data_dir.display(), "other users of this machine can read the data directory; `chmod -R go= DIRECTORY` ends that");
+            tracing::warn!(
+                data_dir = %data_dir.display(),
+                "other users of this machine can read the data directory; restrict it with `chmod -R go= DIRECTORY`"
+            );
         }
         Ok::<_, tidegate_storage::Error>(store)
     };
@@ -415,8 +417,8 @@ fn client_address(config: &Config, bound: SocketAddr) -> String {
     advertised_address(config.advertised.as_ref(), &config.listener, bound).to_string()
 }
 
-/// The address in the metadata. Without the scheme, clients with TLS would take the node for one behind a proxy, and
-/// not call it directly.
+/// The HTTP address to register in the cluster metadata. With TLS it includes the scheme. Without the scheme, TLS
+/// clients would assume that the node is behind a proxy and not connect to it directly.
 fn registered_address(config: &Config, bound: SocketAddr) -> String {
     let address = client_address(config, bound);
     if config.tls.client.is_some() { format!("https://{address}") } else { address }

@@ -19,7 +19,7 @@ pub fn stopping() {
 fn notify(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
     if let Err(error) = send(&socket, state) {
-        tracing::warn!(socket = %socket.display(), %error, "systemd was not told {state}");
+        tracing::warn!(socket = %socket.display(), %error, "could not notify systemd of {state}");
     }
 }
 

@@ -1,14 +1,16 @@
 //! Raises the limit of open files, and divides it among its uses.
 //!
 //! A partition keeps its active segment open, a connection its socket, and a response the segments that it sends. Each
-//! use gets its own part of the limit. Otherwise any of them could leave no file for a new segment or a health check.
+//! use gets its own part of the limit. Without this division, one use could leave no file descriptor for a new segment
+//! or a health check.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tidegate_types::Limits;
 
-/// Files for other purposes: the metadata store (64), the cache of sealed segments (256), other nodes, checkpoints.
+/// The file descriptors reserved for the node itself: the metadata store (64), the cache of sealed segments (256),
+/// connections to other nodes, and checkpoints.
 const OWN: usize = 384;
-/// The number that some systems (macOS) allow although they report no limit.
+/// The limit of open files that some systems (macOS) enforce although they report no limit.
 const UNREPORTED_MAX: u64 = 10_240;
 
 /// Raises this process's soft limit of open files to its hard limit. Returns the new limit; `None` means no limit.
@@ -28,8 +30,9 @@ pub(crate) fn raise() -> Option<u64> {
     current
 }
 
-/// `limits` reduced to what `open_files` allows. Responses and pushes get a sixteenth each. Connections get half of the
-/// rest, and what a low limit of partitions leaves of the other half.
+/// Reduces `limits` to fit into `open_files` file descriptors. Files held by responses and connections to push
+/// endpoints get a sixteenth each. Client connections and partitions split the rest equally, and connections also get
+/// whatever a low partition limit leaves unused.
 pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {
@@ -49,7 +52,7 @@ pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
 mod tests {
     use super::*;
 
-    /// The shares never exceed the limit together, and each is at least 1.
+    /// The parts never add up to more than the limit, and each is at least 1.
     #[test]
     fn files_are_divided() {
         let few_partitions = divide(&Limits { partitions: 744, ..Limits::default() }, Some(20_000));

@@ -1,4 +1,4 @@
-//! Ends the process after any panic.
+//! Aborts the process after any panic.
 //!
 //! After a panic in one task, other tasks would wait for it, and shared state could be inconsistent. A restart recovers
 //! from that.

@@ -1,4 +1,4 @@
-//! What the steps of a node's start share: their error, random ids, and the addresses that the node gives to others.
+//! Helpers for starting a node: the startup error type, random ids, and advertised addresses.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,10 +11,9 @@ use crate::config::Address;
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The address could not be used.
+    /// The node could not listen on a configured address.
     #[error("cannot listen on {address}: {source}")]
     Listen {
-        /// The address.
         address: Address,
         /// The system's error.
         source: io::Error,
@@ -23,12 +22,12 @@ pub enum StartError {
     #[error("cannot record metrics: {0}")]
     Metrics(#[from] metrics_exporter_prometheus::BuildError),
     /// The system returned no random bytes, which ids need.
-    #[error("no random bytes: {0}")]
+    #[error("cannot get random bytes: {0}")]
     Random(getrandom::Error),
     /// The data directory, or something in it, could not be opened.
     #[error(transparent)]
     Storage(#[from] tidegate_storage::Error),
-    /// The metadata could not be started.
+    /// The metadata quorum could not be started.
     #[error(transparent)]
     Metadata(#[from] QuorumError),
     /// The cluster does not accept the node, for this reason.
@@ -37,18 +36,19 @@ pub enum StartError {
     /// An identity provider cannot be used, for this reason.
     #[error("{0}")]
     Issuer(String),
-    /// The TLS files cannot be used. The text names the key and the path.
+    /// The TLS files cannot be used. The text names the config and the file's path.
     #[error("{0}")]
     Tls(String),
     /// The process id could not be written.
     #[error("cannot write pid.file: {0}")]
     PidFile(io::Error),
     /// The file of the first API key could not be read or written.
-    #[error("cannot keep the first API key in admin.token: {0}")]
+    #[error("cannot store the first API key in admin.token: {0}")]
     FirstKey(io::Error),
-    /// The cluster cannot store accounts, for this reason.
+    /// Authentication is required, but the cluster cannot store users and API keys yet, for this reason.
     #[error(
-        "clients need credentials, but the cluster cannot store accounts yet: {0}. Until then, start the node as before"
+        "clients need credentials, but the cluster cannot store accounts yet: {0}. Until then, start the node as \
+         before, without authentication (see auth.required and insecure.listen)"
     )]
     NoAccounts(String),
     /// The broker could not be started.
@@ -73,8 +73,8 @@ pub(crate) fn random_uuid() -> Result<Uuid, StartError> {
     Ok(uuid::Builder::from_random_bytes(random()?).into_uuid())
 }
 
-/// The address that others are told to use for a listener. If it listens on every interface, that is the machine's
-/// name.
+/// The address to advertise for a listener. If none is configured and the listener binds to every interface, the
+/// machine's host name is used.
 pub(crate) fn advertised_address(advertised: Option<&Address>, listener: &Address, bound: SocketAddr) -> Address {
     let host = match advertised {
         Some(advertised) => return advertised.clone(),

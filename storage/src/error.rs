@@ -1,81 +1,72 @@
-//! Errors of this crate.
+//! The error type of the storage layer, and helpers that classify I/O errors.
 
 use std::path::PathBuf;
 
 use tidegate_types::ErrorCode;
 
-/// An error of a file, a log or the data directory.
+/// A failed operation on a file, a log or the data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system returned an error.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// The operation.
+        /// The operation that failed, such as `open`.
         action: &'static str,
-        /// The file or directory.
+        /// The file or directory on which the operation failed.
         path: PathBuf,
         /// The system's error.
         source: std::io::Error,
     },
-    /// A file is damaged. Nothing was cut or skipped; the operator has to decide.
+    /// A file is damaged. Nothing was truncated or skipped, so the operator can decide how to repair it.
     #[error("{}: corrupt at byte {position}: {reason}", path.display())]
     Corrupt {
-        /// The file.
         path: PathBuf,
-        /// The first damaged byte.
+        /// The file position of the first damaged byte.
         position: u64,
         /// The kind of damage.
         reason: String,
     },
     /// The data directory cannot be used.
     #[error("data directory {}: {reason}", path.display())]
-    Directory {
-        /// The directory.
-        path: PathBuf,
-        /// The reason.
-        reason: String,
-    },
-    /// A write or sync of the log has failed before. Only synced records are certain to be on the disk.
-    #[error("the log stopped taking writes: {reason}")]
+    Directory { path: PathBuf, reason: String },
+    /// The log rejects writes because a write or sync has failed. Only synced records are certain to be on disk.
+    #[error("the log stopped accepting writes: {reason}")]
     Poisoned {
-        /// The first error.
+        /// The write or sync error that made the log reject writes.
         reason: String,
     },
-    /// Batches from the leader do not fit a follower's log. Nothing was written; the log has to be truncated first.
-    #[error("the leader's batches do not follow the log's end: {reason}")]
+    /// The leader's batches do not continue the follower's log. Nothing was written; the log must be truncated first.
+    #[error("cannot replicate, because the leader's batches do not follow the log's end: {reason}")]
     OutOfSequence {
-        /// The expected and the actual position.
+        /// A description of how the batches' offsets or epochs differ from the expected ones.
         reason: String,
     },
     /// The log cannot be compacted. It can still be read and written.
     #[error("the log cannot be compacted: {reason}")]
-    Compaction {
-        /// The reason.
-        reason: String,
-    },
+    Compaction { reason: String },
     /// RocksDB returned an error.
-    #[error("key-value store: {0}")]
+    #[error("an operation failed in the metadata's key-value store: {0}")]
     Kv(String),
 }
 
-/// Whether there is no free space, on the disk or in a quota. The file is not damaged.
+/// Whether the disk is full or a disk quota is exceeded. Such an error does not mean that the file is damaged.
 pub(crate) fn is_full(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded)
 }
 
-/// Whether the disk has lost the file's data, or the data is invalid. Other errors say nothing about the file.
+/// Whether the error is `EIO` or `InvalidData`, the two I/O errors that are treated as damage to the file.
 pub(crate) fn is_unreadable(error: &std::io::Error) -> bool {
     error.kind() == std::io::ErrorKind::InvalidData
         || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
-/// Whether the process has too many open files. This says nothing about the file.
+/// Whether the process has too many open files. Such an error does not mean that the file is damaged.
 pub(crate) fn is_short_of_handles(error: &std::io::Error) -> bool {
     error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error())
 }
 
 impl Error {
-    /// The code in the answer to a client.
+    /// The error code to return to a client.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Io { source, .. } if is_full(source) => ErrorCode::StorageFull,
@@ -90,7 +81,7 @@ impl Error {
         }
     }
 
-    /// Whether a file is damaged or lost for good. Other errors may be temporary.
+    /// Whether a file is damaged or permanently lost. Other errors may be temporary.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Io { source, .. } => is_unreadable(source),

@@ -1,15 +1,16 @@
-//! Logs on one disk: segments, offsets and syncs. This crate does not know leaders, the network, or who may read what.
+//! The storage layer: partition logs on one disk, with their segments, offsets and syncs. This crate knows nothing
+//! about leader election, the network or permissions.
 //!
 //! When [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] survive a crash, in order and at
-//! their offsets. Of the later records, a prefix survives. Damage is refused with its path and position, and never
-//! skipped.
+//! their offsets. Of the later records, some prefix survives. Damage is never skipped: it causes an error that gives
+//! the path and position.
 //!
 //! ```text
 //!   log start          recovery point        synced end       log end
 //!      │  sealed segments  │       active segment  │  written    │
 //!   ───┼───────────────────┼───────────────────────┼─────────────┼──>  offsets
-//!      └── damage here is refused ─────────────────┘             │
-//!                                   └ an incomplete write is cut ┘
+//!      └── damage here is an error ────────────────┘             │
+//!                                   └ a torn write is truncated ─┘
 //!
 //!   log start ≤ recovery point ≤ synced end ≤ log end
 //! ```
@@ -18,16 +19,16 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`inspect`] | checking, showing and repairing files |
+//! | [`inspect`] | verifying, dumping and repairing files |
 //! | [`store`] | the data directory with its logs; the threads that write and sync |
 //! | [`log`] | the log of a partition, for its writer: appends, recovery, retention, truncation |
 //! | [`compaction`] | keeping only the latest record of each key |
 //! | [`reader`] | reading a log, or finding its batches in files |
 //! | [`segment`] | segments, their indexes and their manifest |
-//! | [`journal`] | one sync for the small appends of all logs |
+//! | [`journal`] | a write-ahead log: one sync for the small appends of all logs |
 //! | [`files`] | the names of files; checkpoints and other small files |
 //! | [`kv`] | RocksDB for the Raft log and the metadata |
-//! | [`producer_state`] | recognising repeated requests |
+//! | [`producer_state`] | detecting duplicates when producers retry |
 //! | [`transactions`] | open and aborted transactions; the last stable offset |
 //! | [`io`] | the file system, which tests replace with a faulty one |
 //! | [`error`] | the errors |
@@ -66,7 +67,8 @@ pub use store::removal::RetiredLog;
 pub use store::{DirectoryIdentity, Store};
 pub use transactions::{AbortedTransaction, OpenTransaction, StableEnds};
 
-// The node's allocator. With the system's, the random histories spend a fifth of their time on allocations.
+// Tests use the same allocator as the node. With the system allocator, the randomized crash tests spend a fifth of
+// their time allocating.
 #[cfg(test)]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

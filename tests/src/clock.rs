@@ -1,4 +1,4 @@
-//! A wall clock that jumps, for one process. libfaketime provides it.
+//! Makes the wall clock of one process jump, using libfaketime.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Data directories on ext4 images. A copy of an image has what has reached the device, and lacks what is only in the
-//! page cache.
+//! Puts data directories on ext4 images to simulate power loss. A copy of an image contains the data that reached the
+//! device, but not the data that was only in the page cache.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::process::CommandExt as _;

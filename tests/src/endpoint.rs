@@ -1,4 +1,4 @@
-//! A server that takes the pushes of queues, and answers as a test says.
+//! A webhook server that receives pushes from queues and responds as the test instructs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ impl Pushed {
     }
 }
 
-/// A status with headers. With `None`, the request gets no answer.
+/// A status with headers. With `None`, the request gets no response.
 pub type Reply = Option<(u16, &'static [(&'static str, &'static str)])>;
 
 #[derive(Debug, Default)]
@@ -70,9 +70,9 @@ impl Endpoint {
             let (seen, reply) = &*shared;
             let headers = headers.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes())));
             let pushed = Pushed { headers: headers.collect(), body: text(&body) };
-            let answer = reply(&pushed);
+            let response = reply(&pushed);
             seen.lock().requests.push(pushed);
-            respond(answer)
+            respond(response)
         };
         let counted = Arc::clone(&seen);
         let listener = listener.tap_io(move |_| counted.lock().connections += 1);

@@ -1,4 +1,4 @@
-//! A node that needs credentials, and requests with them.
+//! Starts a node that requires credentials, and sends authenticated requests to it.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -57,9 +57,9 @@ impl Caller {
 
     /// As [`Caller::call`], for a request that has to succeed. Returns its JSON, or `null`.
     pub fn must(&self, method: &str, target: &str, body: &Value) -> anyhow::Result<Value> {
-        let answer = self.call(method, target, body)?;
-        ensure!((200..300).contains(&answer.status), "{method} {target}: {}", answer.text());
-        Ok(serde_json::from_slice(&answer.body).unwrap_or_default())
+        let response = self.call(method, target, body)?;
+        ensure!((200..300).contains(&response.status), "{method} {target}: {}", response.text());
+        Ok(serde_json::from_slice(&response.body).unwrap_or_default())
     }
 
     /// Creates a user with ACLs as [`acl`] reads them, and returns the caller with its key.

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use crate::wait::{TIMEOUT, poll};
 
 /// The largest response that is accepted.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// A builder of the library's client, for requests that are valid.
 pub fn library() -> reqwest::ClientBuilder {
@@ -171,7 +171,7 @@ pub fn await_metric(address: SocketAddr, series: &str, value: u32) -> io::Result
 /// As [`Request::send`].
 pub fn exchange(address: SocketAddr, bytes: &[u8], is_head: bool) -> io::Result<Answer> {
     let mut stream = connect(address)?;
-    // A server may answer and close the connection before it has read everything. The response can still be read.
+    // A server may respond and close the connection before it has read everything. The response can still be read.
     let sent = stream.write_all(bytes);
     match read_answer(&mut stream, is_head) {
         Err(_) if sent.is_err() => Err(sent.err().unwrap_or_else(|| ErrorKind::BrokenPipe.into())),
@@ -201,20 +201,20 @@ pub fn read_answer(stream: &mut impl Read, is_head: bool) -> io::Result<Answer> 
         if (100..200).contains(&status) {
             continue;
         }
-        let mut answer = Answer { status, headers, body: Vec::new() };
+        let mut response = Answer { status, headers, body: Vec::new() };
         if is_head || matches!(status, 204 | 304) {
-            return Ok(answer);
+            return Ok(response);
         }
-        if answer.header("transfer-encoding").is_some_and(|value| value.ends_with("chunked")) {
-            read_chunks(stream, &mut answer.body)?;
-        } else if let Some(length) = answer.header("content-length") {
-            let length = length.parse().ok().filter(|n| *n <= ANSWER_BYTES_MAX).ok_or(ErrorKind::InvalidData)?;
-            answer.body = vec![0; length];
-            stream.read_exact(&mut answer.body)?;
+        if response.header("transfer-encoding").is_some_and(|value| value.ends_with("chunked")) {
+            read_chunks(stream, &mut response.body)?;
+        } else if let Some(length) = response.header("content-length") {
+            let length = length.parse().ok().filter(|n| *n <= RESPONSE_BYTES_MAX).ok_or(ErrorKind::InvalidData)?;
+            response.body = vec![0; length];
+            stream.read_exact(&mut response.body)?;
         } else {
-            stream.read_to_end(&mut answer.body)?;
+            stream.read_to_end(&mut response.body)?;
         }
-        return Ok(answer);
+        return Ok(response);
     }
 }
 
@@ -255,7 +255,7 @@ fn read_chunks(stream: &mut impl Read, body: &mut Vec<u8>) -> io::Result<()> {
         let line = read_line(stream)?;
         let length = usize::from_str_radix(line.split(';').next().unwrap_or_default().trim(), 16)
             .map_err(|_| ErrorKind::InvalidData)?;
-        if length > ANSWER_BYTES_MAX - body.len() {
+        if length > RESPONSE_BYTES_MAX - body.len() {
             return Err(ErrorKind::InvalidData.into());
         }
         let start = body.len();
@@ -282,8 +282,8 @@ mod tests {
             "HTTP/1.1 200 OK\r\nX: y\r\n\r\nhi",
         ];
         for text in framed {
-            let answer = read_answer(&mut text.as_bytes(), false).unwrap();
-            assert_eq!((answer.status, answer.text().as_str()), (200, "hi"), "{text}");
+            let response = read_answer(&mut text.as_bytes(), false).unwrap();
+            assert_eq!((response.status, response.text().as_str()), (200, "hi"), "{text}");
         }
         assert!(read_answer(&mut &b"SSH-2.0\r\n"[..], false).is_err());
     }

@@ -164,12 +164,12 @@ impl Issuer {
         state.keys.drain(..old);
     }
 
-    /// A provider that is down closes each connection without an answer.
+    /// A provider that is down closes each connection without a response.
     pub fn set_down(&self, is_down: bool) {
         self.state.lock().is_down = is_down;
     }
 
-    /// Answers 403 to requests without this bearer token, as Kubernetes does.
+    /// Returns 403 to requests without this bearer token, as Kubernetes does.
     pub fn require_token(&self, token: &str) {
         self.state.lock().token = Some(token.to_owned());
     }

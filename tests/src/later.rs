@@ -1,11 +1,11 @@
 //! Simulates a later release of the server for today's clients: a proxy that adds what a release may add without
 //! breaking the contract.
 //!
-//! - Each object of an answer has a field that today's contract does not know. The values of records are the users' own
-//!   and stay as they are.
+//! - Each object of a response has a field that today's contract does not know. The values of records are the users'
+//!   own and stay as they are.
 //! - Words that clients may compare (`durability`, a config's `source`, a problem's `code`, …) have values that today's
 //!   contract does not know.
-//! - Each answer has one more header.
+//! - Each response has one more header.
 //!
 //! It can also fail as a gateway does. A path may begin with `/later`.
 
@@ -36,7 +36,7 @@ const WORDS: [&str; 6] = ["code", "durability", "reason", "side_effects", "sourc
 pub struct Manner {
     /// Whether words get unknown values.
     pub changes_words: bool,
-    /// Of so many answers of the node, one is replaced by a 502 in HTML. 0 is never.
+    /// Of so many responses of the node, one is replaced by a 502 in HTML. 0 is never.
     pub bad_gateway_every: u64,
 }
 
@@ -93,7 +93,7 @@ impl Later {
         self.address
     }
 
-    /// The answers that it has replaced.
+    /// The responses that it has replaced.
     pub fn bad_gateways(&self) -> u64 {
         self.shared.answers.load(Ordering::Relaxed).checked_div(self.shared.manner.bad_gateway_every).unwrap_or(0)
     }
@@ -179,10 +179,10 @@ mod tests {
     #[test]
     fn responses_get_additions() {
         let added = json!({"list": [1, null], "text": "of a later release"});
-        let mut answer = json!({"records": [{"offset": 1, "value": {"state": "mine"}}], "code": "x", "config": {"a": {"value": "2", "source": "topic"}}});
-        grow(&mut answer, true);
+        let mut response = json!({"records": [{"offset": 1, "value": {"state": "mine"}}], "code": "x", "config": {"a": {"value": "2", "source": "topic"}}});
+        grow(&mut response, true);
         let config = json!({"a": {"value": "2", "source": "later-topic", "added_later": added}, "added.later": {"value": "1", "source": "later"}});
         let records = json!([{"offset": 1, "value": {"state": "mine"}, "added_later": added}]);
-        assert_eq!(answer, json!({"records": records, "code": "later-x", "config": config, "added_later": added}));
+        assert_eq!(response, json!({"records": records, "code": "later-x", "config": config, "added_later": added}));
     }
 }

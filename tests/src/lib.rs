@@ -11,12 +11,12 @@
 //! | [`clock`] | their wall clocks, which jump |
 //! | [`proxy`] | a bad network in front of a node |
 //! | [`issuer`] | an identity provider that signs any claims, rotates its keys and fails |
-//! | [`endpoint`] | a server that takes the pushes of queues |
+//! | [`endpoint`] | a webhook server that receives pushes from queues |
 //! | [`later`] | a later release of the server, for clients of today |
-//! | [`ledger`] | what clients were told, held against what is in the log |
+//! | [`ledger`] | compares acknowledged records with the log |
 //! | [`campaigns`] | long runs with faults |
 //! | [`guarded`] | a node that needs credentials |
-//! | [`http`] | requests byte by byte, good and bad, and their answers |
+//! | [`http`] | raw HTTP requests, valid or invalid, and their responses |
 //! | [`live`] | plain clients of live streams, and a network that cuts them |
 //! | [`reading`] | readers that list the values and gaps that they get |
 //! | [`wait`] | waiting for a state, and the timeout of tests |

@@ -126,7 +126,7 @@ impl Stream {
     }
 }
 
-/// The address of a proxy for one connection to `node`. It breaks the connection after `bytes` of the node's answer.
+/// The address of a proxy for one connection to `node`. It breaks the connection after `bytes` of the node's response.
 pub fn cut_after(node: SocketAddr, bytes: u64) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let node = connect(node)?;

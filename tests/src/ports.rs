@@ -1,4 +1,4 @@
-//! Ports without races between tests.
+//! Reserves TCP ports without races between tests.
 //!
 //! A test that closes a free port and uses its number later has two races. Another test can get the port. And a child
 //! that another thread starts has a copy of each socket until it calls `exec`, so a closed listener can still listen.

@@ -1,5 +1,5 @@
-//! Readers of the topic `t` that say in a few words what they have got: each value, and each gap as
-//! `REASON PARTITION: FROM to TO`.
+//! Readers of the topic `t` that summarize what they received as short strings: each value, and each gap as `REASON
+//! PARTITION: FROM to TO`.
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
@@ -21,17 +21,17 @@ impl Streamed {
     }
 }
 
-/// The events of a frame or of a member's answer.
-pub fn events(answer: &Value) -> Vec<String> {
+/// The events of a frame or of a member's response.
+pub fn events(response: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let gap = |it: &Value, from: &str, to: &str| {
         format!("{} {}: {} to {}", text(&it["reason"]), it["partition"], it[from], it[to])
     };
-    if answer["op"] == "gap" {
-        return vec![gap(answer, "from", "to")];
+    if response["op"] == "gap" {
+        return vec![gap(response, "from", "to")];
     }
 
-    let list = |field: &str| answer[field].as_array().into_iter().flatten();
+    let list = |field: &str| response[field].as_array().into_iter().flatten();
     let gaps = list("skipped").map(|skipped| gap(skipped, "from_offset", "to_offset"));
     gaps.chain(list("records").map(|record| text(&record["value"]))).collect()
 }
@@ -45,12 +45,12 @@ impl Caller {
 
     /// Reads a stream up to `caught_up`.
     pub fn stream(&self, query: &str) -> anyhow::Result<Streamed> {
-        let answer =
+        let response =
             self.call("GET", &format!("/v1/topics/t/stream?format=ndjson&follow=false&{query}"), &Value::Null)?;
-        ensure!(answer.status == 200, "{}", answer.text());
+        ensure!(response.status == 200, "{}", response.text());
 
         let mut streamed = Streamed::default();
-        for line in answer.text().lines() {
+        for line in response.text().lines() {
             let frame: Value = serde_json::from_str(line)?;
             ensure!(frame["op"] != "error", "{frame}");
             streamed.events.extend(events(&frame));
@@ -62,13 +62,13 @@ impl Caller {
     /// Joins a group with the default start, reads and commits until a poll has no news, and leaves.
     pub fn consume(&self, group: &str) -> anyhow::Result<Vec<String>> {
         let member = format!("/v1/groups/{group}/members/m");
-        let mut answer = self.must("PUT", &member, &json!({"topics": ["t"]}))?;
-        let mut all = events(&answer);
+        let mut response = self.must("PUT", &member, &json!({"topics": ["t"]}))?;
+        let mut all = events(&response);
         loop {
-            let cursor = answer["cursor"].take();
-            answer = self.must("POST", &format!("{member}/poll"), &json!({"cursor": cursor, "max_wait_ms": 0}))?;
-            all.extend(events(&answer));
-            if answer["cursor"] == cursor {
+            let cursor = response["cursor"].take();
+            response = self.must("POST", &format!("{member}/poll"), &json!({"cursor": cursor, "max_wait_ms": 0}))?;
+            all.extend(events(&response));
+            if response["cursor"] == cursor {
                 self.must(
                     "DELETE",
                     &format!("{member}?cursor={}", cursor.as_str().context("no cursor")?),

@@ -1,4 +1,4 @@
-//! Tests that cannot run on this machine say so. `tests/run` lists them at its end, and does not count them as passed.
+//! Lets a test report that it cannot run on this machine. `tests/run` lists such tests as skipped, not as passed.
 
 use std::io::Write as _;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The processor time and memory of a process, from `/proc`.
+//! Reads a process's CPU time and memory usage from `/proc`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Waits for states that no event reports.
+//! Polls until a condition holds, for states that no event announces.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The checks of the examples.
+//! Runs the checks of the example applications in `examples/`.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

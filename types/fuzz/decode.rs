@@ -7,11 +7,11 @@ use tidegate_types::{LeaderEpoch, Offset, RecordBatch, StoredBatch, StoredBatche
 const CRC_AT: usize = 17;
 const CRC_START: usize = 21;
 
-/// Decodes `data` as batches, unchanged and with right CRCs, so that a wrong CRC does not hide other errors. Accepted
-/// batches must be written again with the same records. Returns the number of accepted batches.
+/// Decodes `data` as batches, both unchanged and with corrected CRCs, so that a wrong CRC does not hide other errors.
+/// Accepted batches must re-encode to the same records. Returns the number of accepted batches.
 ///
 /// # Panics
-/// If an accepted batch is wrong.
+/// If an accepted batch is invalid.
 pub(crate) fn everything(data: &[u8]) -> usize {
     accepted(Bytes::copy_from_slice(data)) + accepted(resealed(data).into())
 }

@@ -3,8 +3,8 @@
 const BYTES: &[(i64, &str)] = &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
 const MILLIS: &[(i64, &str)] = &[(86_400_000, "days"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
 
-/// The value of the config `name` with a unit, for example `7 days`, `32 MiB` or `never`; `None` if the plain number is
-/// as readable.
+/// Formats the value of the config `name` for display, for example as `7 days`, `32 MiB` or `never`. Returns `None` if
+/// no unit applies to the value.
 pub fn readable(name: &str, value: &str) -> Option<String> {
     match value.trim().parse::<i64>().ok()? {
         i64::MAX => Some("never".to_owned()),
@@ -14,12 +14,12 @@ pub fn readable(name: &str, value: &str) -> Option<String> {
     }
 }
 
-/// Milliseconds in the largest unit without a fraction.
+/// Formats a duration in milliseconds, using the largest unit that gives a whole number.
 pub fn millis(number: i64) -> String {
     in_units(number, MILLIS).unwrap_or_else(|| format!("{number} ms"))
 }
 
-/// Bytes in the largest unit without a fraction.
+/// Formats a size in bytes, using the largest unit that gives a whole number.
 pub fn bytes(number: i64) -> String {
     in_units(number, BYTES).unwrap_or_else(|| format!("{number} bytes"))
 }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use crate::limits;
 use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType};
 
-/// A config of the cluster.
+/// The definition of a cluster-wide config, which corresponds to a broker config in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterConfigDefinition {
-    /// Kafka's name; for other configs a name in the same style.
+    /// Kafka's name for the config, or a name in the same style if Kafka has no such config.
     pub name: &'static str,
     /// The topic config for which this is the default. `None` for a config of the cluster itself.
     pub topic_config: Option<&'static str>,
@@ -31,49 +31,49 @@ const MEMBER_HEARTBEAT: &str = "group.consumer.heartbeat.interval.ms";
 const MEMBER_TIMEOUT: &str = "group.consumer.session.timeout.ms";
 const REPLICA_LAG: &str = "replica.lag.time.max.ms";
 const TRANSACTION_TIMEOUT: &str = "transaction.max.timeout.ms";
-/// The name of the config that lets Kafka's clients create topics by asking for them.
+/// The name of the config that lets Kafka's clients create topics by requesting their metadata.
 pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
 /// The name of the config with the default throttle of reassignments.
 pub const REASSIGNMENT_THROTTLE: &str = "follower.replication.throttled.rate";
 const INITIAL_REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
-/// The name of the config with the private networks to which queues may push.
+/// The name of the config that lists the private networks to which queues may push records over HTTP.
 pub const PUSH_NETWORKS: &str = "push.allowed.networks";
 const SHARE_OFFSET_RESET: &str = "group.share.auto.offset.reset";
 const SHARE_DELIVERIES: &str = "group.share.delivery.count.limit";
 const SHARE_HEARTBEAT: &str = "group.share.heartbeat.interval.ms";
 const SHARE_LEASE: &str = "group.share.record.lock.duration.ms";
 const SHARE_TIMEOUT: &str = "group.share.session.timeout.ms";
-/// The name of the config with the number of voters.
+/// The name of the config that sets the number of voters in the metadata quorum.
 pub const QUORUM_SIZE: &str = "controller.quorum.size";
 
 const fn from(min: i64) -> ConfigType {
     ConfigType::Integer { min, max: i32::MAX as i64 }
 }
 
-/// The configs that are no defaults of topic configs.
+/// The cluster's own configs, as opposed to the defaults for topic configs.
 #[rustfmt::skip] // One config per line.
 const OWN: &[ConfigDefinition] = &[
-    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a Kafka client creates a missing topic by asking for its metadata. The client needs the right to create the topic. HTTP requests are not affected."),
-    topic_config::define(AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller gives partitions back to their preferred leaders."),
-    topic_config::define(HEARTBEAT_INTERVAL, from(10), "300", "Time between two heartbeats of a node to the controller, in ms; at most a third of broker.session.timeout.ms is used."),
+    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a missing topic is created when a Kafka client requests its metadata. The client needs permission to create the topic. HTTP requests are not affected."),
+    topic_config::define(AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller automatically moves leadership back to each partition's preferred leader."),
+    topic_config::define(HEARTBEAT_INTERVAL, from(10), "300", "Interval between a node's heartbeats to the controller, in ms; capped at a third of broker.session.timeout.ms."),
     topic_config::define(SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
     topic_config::define(LEARNER_TIMEOUT, from(1_000), "3600000", "Time without a heartbeat after which the controller stops sending metadata to a node that does not vote, in ms."),
-    topic_config::define(QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of nodes that vote in the metadata quorum, as far as there are enough nodes with the role controller."),
-    topic_config::define(REASSIGNMENT_THROTTLE, ConfigType::Integer { min: 1, max: i64::MAX }, "9223372036854775807", "Limit for copying in each reassignment that has no throttle of its own, in bytes per second and receiving node."),
-    topic_config::define(MEMBER_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Time between two heartbeats of a Kafka client with group.protocol=consumer, in ms; at most a third of its session timeout is used."),
+    topic_config::define(QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of voters in the metadata quorum, provided that enough nodes have the controller role."),
+    topic_config::define(REASSIGNMENT_THROTTLE, ConfigType::Integer { min: 1, max: i64::MAX }, "9223372036854775807", "Replication throttle for each reassignment that does not set its own, in bytes per second for each receiving node."),
+    topic_config::define(MEMBER_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Heartbeat interval of a Kafka client with group.protocol=consumer, in ms; capped at a third of its session timeout."),
     topic_config::define(MEMBER_TIMEOUT, ConfigType::Integer { min: 1_000, max: 1_800_000 }, "45000", "Time without a heartbeat after which a Kafka client with group.protocol=consumer is removed from its group, in ms."),
-    topic_config::define(INITIAL_REBALANCE_DELAY, from(0), "3000", "Time for which an empty group waits for further classic Kafka members before its first rebalance, in ms."),
-    topic_config::define(SHARE_OFFSET_RESET, ConfigType::OneOf(&["earliest", "latest"]), "latest", "Where a queue begins in a topic that one of Kafka's share consumers adds to it."),
-    topic_config::define(SHARE_DELIVERIES, from(1), "5", "The max_deliveries of a queue that one of Kafka's share consumers creates."),
-    topic_config::define(SHARE_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Time between two heartbeats of one of Kafka's share consumers, in ms; at most a third of its session timeout is used."),
-    topic_config::define(SHARE_LEASE, ConfigType::Integer { min: 100, max: 43_200_000 }, "30000", "The lease_ms of a queue that one of Kafka's share consumers creates."),
-    topic_config::define(SHARE_TIMEOUT, ConfigType::Integer { min: 1_000, max: 1_800_000 }, "45000", "Time without a heartbeat after which one of Kafka's share consumers is no longer listed as a member, in ms."),
-    topic_config::define(REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
+    topic_config::define(INITIAL_REBALANCE_DELAY, from(0), "3000", "How long an empty group waits for more classic Kafka members before its first rebalance, in ms."),
+    topic_config::define(SHARE_OFFSET_RESET, ConfigType::OneOf(&["earliest", "latest"]), "latest", "Where a queue starts reading a topic that a Kafka share consumer adds to it."),
+    topic_config::define(SHARE_DELIVERIES, from(1), "5", "The max_deliveries of a queue that a Kafka share consumer creates."),
+    topic_config::define(SHARE_HEARTBEAT, ConfigType::Integer { min: 100, max: 60_000 }, "5000", "Heartbeat interval of a Kafka share consumer, in ms; capped at a third of its session timeout."),
+    topic_config::define(SHARE_LEASE, ConfigType::Integer { min: 100, max: 43_200_000 }, "30000", "The lease_ms of a queue that a Kafka share consumer creates."),
+    topic_config::define(SHARE_TIMEOUT, ConfigType::Integer { min: 1_000, max: 1_800_000 }, "45000", "Time without a heartbeat after which a Kafka share consumer is no longer listed as a member, in ms."),
+    topic_config::define(REBALANCE_INTERVAL, from(1), "300", "Interval between checks for partitions that are not led by their preferred leader, in seconds."),
     topic_config::define(PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
-    topic_config::define(OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
+    topic_config::define(OFFSETS_RETENTION, from(1), "10080", "How long an empty consumer group and its offsets are kept, in minutes. It also applies to a group's offsets in a topic that its members no longer read."),
     topic_config::define(PUSH_NETWORKS, ConfigType::Networks, "", "Private networks to which queues may push, with http or https. Other pushes go only to public addresses, with https."),
-    topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
-    topic_config::define(TRANSACTION_TIMEOUT, ConfigType::Integer { min: 1, max: 900_000 }, "900000", "Longest timeout that a transaction can ask for, in ms."),
+    topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not replicated a record is removed from the in-sync replicas, in ms."),
+    topic_config::define(TRANSACTION_TIMEOUT, ConfigType::Integer { min: 1, max: 900_000 }, "900000", "Maximum timeout that a transaction can request, in ms."),
 ];
 
 const fn own(name: &'static str) -> ClusterConfigDefinition {
@@ -135,7 +135,7 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     define(topic_config::VALUE_ENCODING, topic_config::VALUE_ENCODING),
 ];
 
-/// Another name of a config, with a larger unit, as in Kafka.
+/// An alternative name for a config that uses a larger unit, such as `log.retention.hours` for `log.retention.ms`.
 struct Alias {
     name: &'static str,
     stored_as: &'static str,
@@ -153,7 +153,7 @@ impl ClusterConfigDefinition {
         topic_config::definition(self.topic_config?)
     }
 
-    /// Type, default and meaning.
+    /// Returns the definition that holds the config's type, default value and description.
     fn details(self) -> Option<&'static ConfigDefinition> {
         self.topic().or_else(|| OWN.iter().find(|own| own.name == self.name))
     }
@@ -163,8 +163,8 @@ impl ClusterConfigDefinition {
         self.details().map_or(ConfigType::Boolean, |details| details.kind)
     }
 
-    /// The accepted values, as a text.
-    pub fn takes(self) -> String {
+    /// Describes the values that the config accepts, for messages and documentation.
+    pub fn valid_values(self) -> String {
         if self.name == RETENTION {
             "-1 (no bound) or a whole number from 1".to_owned()
         } else {
@@ -182,12 +182,12 @@ impl ClusterConfigDefinition {
         self.topic().map_or_else(|| self.default().to_owned(), |topic| topic.default_with(replication_factor))
     }
 
-    /// The meaning, in one sentence.
+    /// A short description of the config, for the documentation.
     pub fn description(self) -> &'static str {
         self.details().map_or("", |details| details.description)
     }
 
-    /// Which part of the config has an effect in this version.
+    /// Whether this version of Tidegate implements the config fully, partly or not at all.
     pub fn effect(self) -> ConfigEffect {
         self.topic().map_or(ConfigEffect::Full, |topic| topic.effect)
     }
@@ -205,31 +205,31 @@ pub enum ConfigError {
     #[error("there is no cluster config '{0}'")]
     Unknown(String),
     /// The value is not accepted.
-    #[error("{name} must be {takes}, not '{value}'")]
+    #[error("{name} must be {valid_values}, not '{value}'")]
     Value {
-        /// The name, as it was given.
+        /// The config's name, as the user gave it.
         name: &'static str,
         /// The accepted values.
-        takes: String,
-        /// The value, as it was given.
+        valid_values: String,
+        /// The rejected value, as the user gave it.
         value: String,
     },
 }
 
-/// A config as it was given, and as it is stored.
+/// A validated config setting, converted to the name and unit under which it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
-    /// The name, as it was given. It may be one with a larger unit.
+    /// The config name that the user gave. It may be an alias with a larger unit, such as `log.retention.hours`.
     pub given: &'static str,
-    /// The config.
+    /// The definition of the config that the given name refers to.
     pub definition: &'static ClusterConfigDefinition,
     /// The factor from the given unit to the stored unit.
     pub unit: i64,
-    /// The value to store.
+    /// The config's value, converted to the unit in which it is stored.
     pub value: String,
 }
 
-/// The config with this name, in any unit.
+/// Looks up a cluster config by its name, or by an alias such as `log.retention.hours`.
 pub fn definition(name: &str) -> Option<&'static ClusterConfigDefinition> {
     let own = ALIASES.iter().find(|alias| alias.name == name).map_or(name, |alias| alias.stored_as);
     DEFINITIONS.iter().find(|definition| definition.name == own)
@@ -258,13 +258,13 @@ pub fn resolve(name: &str, value: &str) -> Result<Resolved, ConfigError> {
         Some(value) => Ok(Resolved { given, definition, unit, value }),
         None => {
             let is_bounded = unit == 1 || definition.name == RETENTION;
-            let takes = if is_bounded { definition.takes() } else { "a whole number from 1".to_owned() };
-            Err(ConfigError::Value { name: given, takes, value: value.to_owned() })
+            let valid_values = if is_bounded { definition.valid_values() } else { "a whole number from 1".to_owned() };
+            Err(ConfigError::Value { name: given, valid_values, value: value.to_owned() })
         }
     }
 }
 
-/// The configs to store, by name, if several are given at once.
+/// Returns the values to store, by name. If a config is given in several units, the smallest unit wins.
 pub fn settle(given: impl IntoIterator<Item = Resolved>) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::<&str, Resolved>::new();
     for config in given {
@@ -276,7 +276,7 @@ pub fn settle(given: impl IntoIterator<Item = Resolved>) -> BTreeMap<String, Str
     kept.into_iter().map(|(name, config)| (name.to_owned(), config.value)).collect()
 }
 
-/// The defaults for topic configs, by the names of the topic configs.
+/// Extracts the defaults for topic configs from the cluster's configs, keyed by topic config name.
 pub fn topic_defaults(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let one = |definition: &ClusterConfigDefinition| {
         Some((definition.topic_config?.to_owned(), config.get(definition.name)?.clone()))
@@ -284,7 +284,7 @@ pub fn topic_defaults(config: &BTreeMap<String, String>) -> BTreeMap<String, Str
     DEFINITIONS.iter().filter_map(one).collect()
 }
 
-/// The number of partitions of a topic that is created without one.
+/// The default number of partitions for a new topic.
 pub fn partitions(config: &BTreeMap<String, String>) -> u32 {
     // The value may come from a version with other limits.
     let known = config.get(PARTITIONS).and_then(|text| text.parse().ok());
@@ -297,18 +297,19 @@ pub fn offsets_retention(config: Option<&BTreeMap<String, String>>) -> Duration 
     Duration::from_secs(60 * u64::from(minutes.unwrap_or(10_080_u32)))
 }
 
-/// The time for which an empty group waits for further classic members.
+/// How long an empty consumer group waits for more members before its first rebalance, in Kafka's classic group
+/// protocol.
 pub fn initial_rebalance_delay(config: Option<&BTreeMap<String, String>>) -> Duration {
     Duration::from_millis(accepted(config, INITIAL_REBALANCE_DELAY).parse().unwrap_or_default())
 }
 
-/// The longest timeout of a transaction.
+/// The largest transaction timeout that a producer may request.
 pub fn transaction_timeout_max(config: Option<&BTreeMap<String, String>>) -> Duration {
     let text = accepted(config, TRANSACTION_TIMEOUT);
     Duration::from_millis(text.parse().unwrap_or_default())
 }
 
-/// The private networks to which queues may push.
+/// The private networks to which queues may push records over HTTP.
 pub fn push_networks(config: Option<&BTreeMap<String, String>>) -> Vec<ipnet::IpNet> {
     topic_config::networks(accepted(config, PUSH_NETWORKS)).unwrap_or_default()
 }
@@ -318,31 +319,35 @@ pub fn auto_creates_topics(config: Option<&BTreeMap<String, String>>) -> bool {
     accepted(config, AUTO_CREATE_TOPICS).eq_ignore_ascii_case("true")
 }
 
-/// The throttle of reassignments that have none of their own, in bytes per second.
+/// The throttle of reassignments that do not set their own throttle, in bytes per second.
 pub fn reassignment_throttle(config: Option<&BTreeMap<String, String>>) -> Option<u64> {
     config?.get(REASSIGNMENT_THROTTLE)?.parse().ok()
 }
 
-/// The value of a config of the cluster itself; its default if this version does not accept the value.
+/// Returns the value of a cluster-wide config, or its default if the config is unset or its value is invalid in this
+/// version.
 pub(crate) fn accepted<'a>(config: Option<&'a BTreeMap<String, String>>, name: &'static str) -> &'a str {
     let value = config.and_then(|config| config.get(name)).filter(|value| own(name).accepts(value));
     value.map_or(own(name).default(), String::as_str)
 }
 
-/// The configs of the controller and of replication, with their types.
+/// The parsed values of the cluster configs for the controller and for replication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ControllerConfig {
-    /// `broker.heartbeat.interval.ms`, but at most a third of the session timeout.
+    /// The interval between a node's heartbeats to the controller (`broker.heartbeat.interval.ms`), capped at a third
+    /// of the session timeout.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`
+    /// The time without a heartbeat after which the controller fences a node (`broker.session.timeout.ms`).
     pub session_timeout: Duration,
-    /// `controller.learner.timeout.ms`
+    /// The time without a heartbeat to the controller after which a non-voting node is no longer sent metadata
+    /// (`controller.learner.timeout.ms`).
     pub learner_timeout: Duration,
-    /// `controller.quorum.size`
+    /// The desired number of voters in the metadata quorum (`controller.quorum.size`).
     pub quorum_size: usize,
-    /// `leader.imbalance.check.interval.seconds`; `None` if `auto.leader.rebalance.enable` is false.
+    /// How often leadership is moved back to preferred leaders: `leader.imbalance.check.interval.seconds`; `None` if
+    /// `auto.leader.rebalance.enable` is false.
     pub rebalance_interval: Option<Duration>,
-    /// `replica.lag.time.max.ms`
+    /// How long a follower may lag before it is removed from the in-sync replicas (`replica.lag.time.max.ms`).
     pub replica_lag_max: Duration,
 }
 

@@ -23,13 +23,13 @@ pub enum Codec {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
     /// The decompressed data is larger than the limit.
-    #[error("unpacks to more than {limit} bytes")]
+    #[error("the compressed data is too large: it decompresses to more than {limit} bytes")]
     TooLarge {
-        /// The limit, in bytes.
+        /// The maximum decompressed size that was exceeded, in bytes.
         limit: usize,
     },
     /// The data is not valid for its codec.
-    #[error("{codec:?} data is malformed: {detail}")]
+    #[error("decompression failed, because the {codec:?} data is malformed: {detail}")]
     Malformed {
         /// The codec of the batch.
         codec: Codec,
@@ -38,8 +38,8 @@ pub enum CompressionError {
     },
 }
 
-/// Zstd frames with a window of more than 2²⁷ bytes are refused, as by Kafka. Level 22 uses such windows. The decoder
-/// reserves the window before it reads any data, but uses only as much of this memory as there is data.
+/// The base-2 logarithm of the largest zstd window that is accepted, as in Kafka. Compression level 22 needs a window
+/// of this size. The decoder reserves the window up front, but uses only as much of that memory as there is data.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
@@ -47,14 +47,14 @@ const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const LZ4_INDEPENDENT_BLOCKS: u8 = 1 << 5;
 
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// The default block size of xerial.
+/// The default block size of xerial snappy-java, whose framing Kafka uses for Snappy.
 const XERIAL_BLOCK_BYTES: usize = 32 << 10;
 
 impl Codec {
     /// All codecs.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// From the low three bits of a batch's attributes; `None` for numbers without a codec.
+    /// Reads the codec from the low three bits of a batch's attributes; `None` for numbers without a codec.
     pub const fn from_attributes(attributes: i16) -> Option<Self> {
         match attributes & 0b111 {
             0 => Some(Self::None),
@@ -80,7 +80,7 @@ impl Codec {
     /// Compresses `data` with the codec's default level.
     ///
     /// # Errors
-    /// The library's.
+    /// The compression library fails.
     pub fn compress(self, data: &[u8]) -> std::io::Result<Vec<u8>> {
         let out = Vec::with_capacity(data.len() / 2 + 64);
         match self {
@@ -110,7 +110,7 @@ impl Codec {
     /// Decompresses `data` to at most `limit` bytes.
     ///
     /// # Errors
-    /// [`CompressionError::TooLarge`] as soon as there are more than `limit` bytes; not more than these and the
+    /// [`CompressionError::TooLarge`] as soon as the output exceeds `limit` bytes. At most `limit` bytes and the
     /// decoder's window are allocated.
     pub fn decompress(self, data: &[u8], limit: usize) -> Result<Vec<u8>, CompressionError> {
         match self {
@@ -156,8 +156,8 @@ impl Codec {
     }
 }
 
-/// Writes the magic bytes, the version 1 and the oldest compatible version 1, then blocks: a big-endian length and
-/// plain snappy.
+/// Compresses `data` in the Snappy framing that Kafka uses (xerial): magic bytes, version 1 and oldest compatible
+/// version 1, then blocks that each consist of a big-endian length and plain Snappy data.
 fn xerial_compress(data: &[u8], mut out: Vec<u8>) -> std::io::Result<Vec<u8>> {
     out.extend(XERIAL_MAGIC);
     out.extend(1_u32.to_be_bytes());

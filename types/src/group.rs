@@ -1,4 +1,4 @@
-//! Names of consumer groups and their members, and their assignors.
+//! The validated names of consumer groups, members and transactional producers, and the partition assignors.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use crate::limits::GROUP_NAME_CHARACTERS_MAX;
 pub enum Assignor {
     /// Each topic is cut into ranges, one for each member: {0, 1} {2, 3} {4, 5}.
     Range,
-    /// The members take turns: {0, 3} {1, 4} {2, 5}.
+    /// Partitions are assigned to the members in turn. Three members get {0, 3}, {1, 4} and {2, 5}.
     RoundRobin,
     /// The same assignments as [`Self::CooperativeSticky`], under the name that older clients know.
     Sticky,
-    /// Members have equally many partitions, and as few partitions as possible change their member.
+    /// Balances partitions across members, and moves as few partitions as possible.
     #[default]
     CooperativeSticky,
 }
@@ -24,7 +24,7 @@ impl Assignor {
     /// All assignors.
     pub const ALL: [Self; 4] = [Self::Range, Self::RoundRobin, Self::Sticky, Self::CooperativeSticky];
 
-    /// The name in requests, and in Kafka's clients.
+    /// The assignor's name, as used in requests and by Kafka's clients.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -34,7 +34,7 @@ impl Assignor {
         }
     }
 
-    /// Whether both give the same assignments, so that their members can share a group.
+    /// Whether two assignors produce the same assignments, so that their members can share a group.
     pub fn assigns_like(self, other: Self) -> bool {
         self == other || [self, other].iter().all(|assignor| matches!(assignor, Self::Sticky | Self::CooperativeSticky))
     }
@@ -50,16 +50,16 @@ impl Assignor {
     }
 }
 
-/// Why a name was refused.
+/// Why a group name, member name or transactional id is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GroupNameError {
-    #[error("the name is empty")]
+    #[error("the name is empty; use 1 to {GROUP_NAME_CHARACTERS_MAX} characters")]
     Empty,
     /// Longer than [`GROUP_NAME_CHARACTERS_MAX`].
-    #[error("the name has {0} characters, more than {GROUP_NAME_CHARACTERS_MAX}")]
+    #[error("the name has {0} characters, more than {GROUP_NAME_CHARACTERS_MAX}; choose a shorter name")]
     TooLong(usize),
-    /// A control character, such as a line feed.
-    #[error("the name has a control character")]
+    /// The name contains a control character, such as a line feed.
+    #[error("the name has a control character, such as a line feed, which is not allowed")]
     ControlCharacter,
 }
 
@@ -132,12 +132,12 @@ group_name!(
 );
 
 group_name!(
-    /// The name of a producer of transactions. Each new holder of the name fences the earlier ones.
+    /// The name of a transactional producer. Each new producer that uses the name fences the earlier ones.
     TransactionalId
 );
 
 impl TransactionalId {
-    /// The partition of `__transaction_state` that has the name, by the same rule as for a group.
+    /// The `__transaction_state` partition that stores this id, chosen by the same rule as for a group.
     pub fn partition(&self, partitions: u32) -> u32 {
         GroupId(Arc::clone(&self.0)).partition(partitions)
     }
@@ -148,7 +148,7 @@ impl GroupId {
     /// the absolute value of Java's `String.hashCode`, modulo the number of partitions.
     pub fn partition(&self, partitions: u32) -> u32 {
         let hash = self.0.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-        // Kafka takes 0 for the one number that has no absolute value.
+        // Kafka uses 0 for `i32::MIN`, whose absolute value overflows.
         let hash = hash.checked_abs().unwrap_or(0).unsigned_abs();
         hash.checked_rem(partitions).unwrap_or(0)
     }

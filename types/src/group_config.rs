@@ -1,5 +1,5 @@
 //! Configs of consumer groups, with Kafka's names. They apply to members with `group.protocol=consumer` and to share
-//! consumers, which cannot choose their own times.
+//! consumers, which cannot set their own session timeout or heartbeat interval.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::cluster_config::{self, ClusterConfigDefinition};
 const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 const SHARE_OFFSET_RESET: &str = "share.auto.offset.reset";
-/// The name of the config with the deliveries of a share group.
+/// The name of the config for a share group's delivery limit.
 pub const SHARE_DELIVERIES: &str = "share.delivery.count.limit";
 const SHARE_HEARTBEAT: &str = "share.heartbeat.interval.ms";
-/// The name of the config with the leases of a share group.
+/// The name of the config for how long a share group locks a delivered record.
 pub const SHARE_LEASE: &str = "share.record.lock.duration.ms";
 const SHARE_TIMEOUT: &str = "share.session.timeout.ms";
 
@@ -27,43 +27,45 @@ pub const NAMES: [&str; 7] = [
     SHARE_TIMEOUT,
 ];
 
-/// The config of the cluster that has the type and the default of a group's config.
+/// Returns the cluster config that defines the type and default value of the group config `name`.
 ///
 /// # Errors
-/// A sentence, if the config does not exist.
+/// Returns a message if the config does not exist.
 pub fn definition(name: &str) -> Result<&'static ClusterConfigDefinition, String> {
     let found = cluster_config::DEFINITIONS.iter().find(|default| default.name.strip_prefix("group.") == Some(name));
     found.filter(|_| NAMES.contains(&name)).ok_or_else(|| format!("there is no group config '{name}'"))
 }
 
-/// Checks a name and a value.
+/// Checks that `name` is a group config and that `value` is valid for it.
 ///
 /// # Errors
-/// A sentence, if the config does not exist or does not accept the value.
+/// Returns a message if the config does not exist or does not accept the value.
 pub fn check(name: &str, value: &str) -> Result<(), String> {
     let kind = definition(name)?.kind();
     if kind.accepts(value) { Ok(()) } else { Err(format!("{name} must be {kind}, not '{value}'")) }
 }
 
-/// The configs of a group, with their types.
+/// The parsed values of a consumer group's configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// `consumer.session.timeout.ms`
+    /// The time without a heartbeat to the group coordinator after which a member is removed from its consumer group
+    /// (`consumer.session.timeout.ms`).
     pub session_timeout: Duration,
     /// `consumer.heartbeat.interval.ms`, but at most a third of the session timeout.
     pub heartbeat_interval: Duration,
 }
 
-/// The configs of a share group, with their types.
+/// The parsed values of a share group's configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShareConfig {
-    /// `share.session.timeout.ms` and `share.heartbeat.interval.ms`
+    /// The members' session timeout and heartbeat interval (`share.session.timeout.ms` and
+    /// `share.heartbeat.interval.ms`).
     pub times: GroupConfig,
     /// Whether `share.auto.offset.reset` is `earliest`.
     pub begins_at_earliest: bool,
-    /// `share.delivery.count.limit`
+    /// The maximum number of deliveries of a record (`share.delivery.count.limit`).
     pub max_deliveries: u32,
-    /// `share.record.lock.duration.ms`
+    /// How long a delivered record stays locked for its consumer (`share.record.lock.duration.ms`).
     pub lease_ms: u32,
 }
 
@@ -92,14 +94,14 @@ impl<'c> Values<'c> {
 }
 
 impl GroupConfig {
-    /// The group's own values, else those of the cluster, else the defaults.
+    /// Reads a group's configs, falling back to the cluster's values and then to the defaults.
     pub fn of(own: Option<&BTreeMap<String, String>>, cluster: Option<&BTreeMap<String, String>>) -> Self {
         Values { own, cluster }.times(SESSION_TIMEOUT, HEARTBEAT_INTERVAL)
     }
 }
 
 impl ShareConfig {
-    /// As [`GroupConfig::of`].
+    /// Reads a share group's configs, falling back to the cluster's values and then to the defaults.
     pub fn of(own: Option<&BTreeMap<String, String>>, cluster: Option<&BTreeMap<String, String>>) -> Self {
         let values = Values { own, cluster };
         Self {

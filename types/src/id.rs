@@ -1,4 +1,4 @@
-//! Ids. Each kind has its own type, so that they cannot be confused.
+//! The ids of nodes, partitions, topics and clusters. Each has its own type, so that they cannot be confused.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ macro_rules! number_id {
                 Self(id)
             }
 
-            /// The number, for messages and files.
+            /// Returns the id as a plain integer.
             pub const fn get(self) -> $inner {
                 self.0
             }
@@ -59,21 +59,21 @@ macro_rules! uuid_id {
 }
 
 number_id!(
-    /// A node of the cluster, also in the metadata quorum. Set by the operator; 1 by default.
+    /// A node's id, which the metadata quorum uses too. Set by the operator; 1 by default.
     NodeId,
     u64
 );
 number_id!(
-    /// A partition of one topic, from 0.
+    /// A partition's index within its topic, counted from 0.
     PartitionIndex,
     u32
 );
 uuid_id!(
-    /// A topic. A topic that is deleted and created again has another id.
+    /// A topic's id. A topic that is deleted and created again gets a new id.
     TopicId
 );
 uuid_id!(
-    /// The cluster. Random, set when its first node starts for the first time.
+    /// The cluster's id, generated randomly when its first node starts for the first time.
     ClusterId
 );
 
@@ -87,7 +87,7 @@ pub struct TopicPartition {
 }
 
 impl fmt::Display for TopicPartition {
-    /// `topic-3`, which is also the name of the partition's directory.
+    /// Formats the partition as `topic-3`, which is also the name of the partition's directory.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }

@@ -1,11 +1,11 @@
-//! Names of fields in JSON pointers (RFC 6901), where `~0` stands for `~` and `~1` for `/`.
+//! Escapes field names in JSON pointers (RFC 6901), where `~0` stands for `~` and `~1` for `/`.
 
-/// Returns the token that stands for a name in a pointer.
+/// Escapes a field name for use in a JSON pointer.
 pub fn escape(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }
 
-/// Returns the name for which a token of a pointer stands.
+/// Converts one segment of a JSON pointer back to the field name.
 pub fn unescape(token: &str) -> String {
     token.replace("~1", "/").replace("~0", "~")
 }

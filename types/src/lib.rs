@@ -14,7 +14,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`id`], [`name`], [`offset`], [`time`] | ids, topic names, offsets, timestamps and clocks |
-//! | [`time::event`] | the time of an event, as programs write it |
+//! | [`time::event`] | parsing event timestamps in common formats |
 //! | [`group`] | names of consumer groups and members |
 //! | [`record`], [`record::set`] | a record in a batch; the records of a request |
 //! | [`batch`] | the bytes of a record batch |

@@ -1,30 +1,33 @@
-//! All limits. Those that clients can notice are in [`Limits`]: they are configurable, and `GET /v1/limits` shows them.
+//! Defines the node's size, count and time limits. The limits that are visible to clients are in [`Limits`]: they are
+//! configurable, and `GET /v1/limits` reports them.
 
-/// The length of a topic's name. With it, `name-partition` and Kafka's suffix `.<32 hex>-delete` fit into a file name.
+/// Maximum length of a topic name, chosen so that `name-partition` and Kafka's suffix `.<32 hex>-delete` fit into a
+/// file name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
-/// The number of producer names with an assigned id. Each is an entry of the metadata.
+/// Maximum number of named producers to which the cluster has assigned a producer id. It is limited because each takes
+/// an entry in the cluster metadata.
 pub const BOUND_PRODUCERS_MAX: usize = 10_000;
-/// The length of a producer's name, and of an `Idempotency-Key`.
+/// Maximum length of a producer name or an `Idempotency-Key`.
 pub const PRODUCER_NAME_BYTES_MAX: usize = 128;
-/// The length of the name of a consumer group, and of a member.
+/// Maximum length of a consumer group's name or a member's name.
 pub const GROUP_NAME_CHARACTERS_MAX: usize = 255;
-/// The number of partitions of a topic.
+/// Maximum number of partitions in a topic.
 pub const PARTITIONS_PER_TOPIC_MAX: u32 = 10_000;
 /// The size of a batch's header.
 pub const BATCH_HEADER_BYTES: usize = 61;
 /// The largest batch, and the largest value of `max.message.bytes`.
 pub const BATCH_BYTES_MAX: usize = BODY_BYTES_DEFAULT;
-/// Kafka's default of `max.message.bytes`: 1 MiB, and the 12 bytes before the field that has a batch's length.
+/// Kafka's default for `max.message.bytes`: 1 MiB, plus the 12 bytes of a batch's base offset and length.
 pub const BATCH_BYTES_DEFAULT: usize = (1 << 20) + 12;
-/// Appends are joined into batches of up to this size.
+/// Maximum size of a batch that the node builds by combining several appends to one partition.
 pub const COALESCE_BYTES_MAX: usize = 1 << 20;
 /// The smallest `segment.bytes` (Kafka 4.0).
 pub const SEGMENT_BYTES_MIN: u64 = 1 << 20;
-/// The largest `segment.bytes`. Positions in indexes have 31 bits.
+/// The largest allowed `segment.bytes`, because file positions in indexes have 31 bits.
 pub const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
-/// The size of a request body, before and after it is decompressed.
+/// The default limit on the size of a request body, both before and after decompression.
 pub const BODY_BYTES_DEFAULT: usize = 32 << 20;
-/// The decompressed size of a batch's records.
+/// Maximum decompressed size of a batch's records.
 pub const BATCH_DECOMPRESSED_BYTES_MAX: usize = BODY_BYTES_DEFAULT;
 
 const _: () = assert!(COALESCE_BYTES_MAX <= BATCH_BYTES_DEFAULT);
@@ -32,46 +35,47 @@ const _: () = assert!(BATCH_BYTES_DEFAULT <= BATCH_BYTES_MAX);
 const _: () = assert!((BATCH_BYTES_MAX as u64) < SEGMENT_BYTES_MAX);
 const _: () = assert!(TOPIC_NAME_BYTES_MAX + 1 + 5 <= 255, "the directory of the last partition is a valid file name");
 
-/// The limits that clients can notice, with their defaults.
+/// The configurable limits that a node enforces on client requests. `GET /v1/limits` reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Size of a request body, before and after it is decompressed.
+    /// Maximum size of a request body, both before and after decompression.
     pub body_bytes: usize,
-    /// Records in one request.
+    /// Maximum number of records in one request.
     pub records_per_request: usize,
-    /// Size of a key.
+    /// Maximum size of a record's key.
     pub key_bytes: usize,
-    /// Headers of a record.
+    /// Maximum number of headers in a record.
     pub headers_per_record: usize,
-    /// Size of a record's headers, names and values together.
+    /// Maximum total size of a record's header names and values.
     pub header_bytes_per_record: usize,
-    /// Nesting depth of a JSON value.
+    /// Maximum nesting depth of a JSON value.
     pub json_depth: usize,
-    /// Size of the request line and the headers.
+    /// Maximum size of the request line and the headers.
     pub head_bytes: usize,
-    /// Milliseconds for receiving the request line and the headers.
+    /// How long a client may take to send the request line and the headers, in milliseconds.
     pub head_timeout_ms: u64,
-    /// Milliseconds without any bytes of a request body.
+    /// How long a request body may stall, in milliseconds.
     pub body_idle_timeout_ms: u64,
-    /// Bytes of all requests in progress, and again of all responses. Further requests get a 503 `overloaded`.
+    /// Maximum total size of the requests in progress; the same limit applies separately to responses. Further requests
+    /// get 503 `overloaded`.
     pub in_flight_bytes: usize,
-    /// Bytes that wait for one partition.
+    /// Maximum total size of the requests that are queued for one partition.
     pub partition_in_flight_bytes: usize,
-    /// Requests that wait for one partition.
+    /// Maximum number of requests that are queued for one partition.
     pub partition_in_flight_requests: usize,
-    /// The longest wait of a fetch, in milliseconds.
+    /// The maximum time that a fetch may wait for new records, in milliseconds.
     pub max_wait_ms: u64,
-    /// The largest size of a fetch's answer.
+    /// Maximum size of a fetch response.
     pub max_bytes: usize,
-    /// The longest `timeout_ms` of a produce.
+    /// The maximum `timeout_ms` that a produce request may set.
     pub produce_timeout_ms: u64,
-    /// Open connections of clients.
+    /// Maximum number of open client connections.
     pub connections: usize,
-    /// Partitions of the node. Each keeps a file open.
+    /// Maximum number of partitions on the node. Each keeps a file open.
     pub partitions: usize,
-    /// Files of sealed segments that responses keep open.
+    /// Maximum number of older (sealed) segment files that fetch responses may keep open while they are sent.
     pub response_files: usize,
-    /// Connections to the endpoints of queues.
+    /// Maximum number of outgoing connections to the HTTP endpoints to which queues push records.
     pub push_connections: usize,
 }
 

@@ -8,11 +8,11 @@ use std::fmt;
 /// The type of a metric in Prometheus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricKind {
-    /// Only grows until the node is restarted.
+    /// A value that only increases, until the node is restarted.
     Counter,
-    /// Can grow and shrink.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Counts values by size: `_bucket`, `_sum` and `_count`.
+    /// A distribution of observed values, exported as the series `_bucket`, `_sum` and `_count`.
     Histogram,
 }
 
@@ -31,9 +31,9 @@ impl fmt::Display for MetricKind {
 pub enum Unit {
     /// A number of things.
     Count,
-    /// Bytes. The metric's name contains the word.
+    /// A size in bytes. The metric's name contains `bytes`.
     Bytes,
-    /// Seconds. The metric's name contains the word.
+    /// A duration in seconds. The metric's name contains `seconds`.
     Seconds,
     /// Seconds since 1970-01-01 UTC.
     UnixSeconds,
@@ -42,24 +42,21 @@ pub enum Unit {
 /// A label of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
-    /// Its name.
     pub name: &'static str,
-    /// All values of the label; empty if they depend on the node's contents.
+    /// All possible values of the label; empty if they are not known in advance, as with topic names.
     pub values: &'static [&'static str],
 }
 
-/// A metric.
+/// The name, type, labels and help text of a Prometheus metric that the node exports.
 #[derive(Debug, Clone, Copy)]
 pub struct MetricDefinition {
-    /// The full name.
+    /// The metric's full name, including its prefix.
     pub name: &'static str,
-    /// The type.
     pub kind: MetricKind,
-    /// The labels.
     pub labels: &'static [Label],
     /// The unit of the values.
     pub unit: Unit,
-    /// The meaning, in one sentence.
+    /// The description in the metric's `HELP` line.
     pub help: &'static str,
 }
 
@@ -73,7 +70,7 @@ const OUTCOME: Label =
     Label { name: "outcome", values: &["committed", "requested", "timeout", "fenced", "step_failed", "administrator"] };
 const LISTENER: Label = Label { name: "listener", values: &["client", "peer"] };
 
-/// A label whose values depend on the node's contents.
+/// Defines a label whose values are not known in advance, such as a topic name.
 const fn open(name: &'static str) -> Label {
     Label { name, values: &[] }
 }
@@ -94,25 +91,25 @@ const fn histogram(name: &'static str, labels: &'static [Label], unit: Unit, hel
 #[rustfmt::skip] // One metric per line.
 pub const DEFINITIONS: &[MetricDefinition] = &[
     // Requests and connections.
-    counter("tidegate_requests_total", &[API, open("code")], Unit::Count, "Requests that were answered, by operation and HTTP status."),
-    histogram("tidegate_request_seconds", &[API], Unit::Seconds, "Time from a request's head to the response's head, by operation, without the time in which the node waited for new records or for the client's body."),
+    counter("tidegate_requests_total", &[API, open("code")], Unit::Count, "Completed requests, by operation and HTTP status."),
+    histogram("tidegate_request_seconds", &[API], Unit::Seconds, "Time from receiving the request headers to sending the response headers, by operation, excluding time spent waiting for new records or for the request body."),
     gauge("tidegate_waiting_requests", &[Label { name: "api", values: &["fetch"] }], Unit::Count, "Fetches that are waiting for new records."),
     gauge("tidegate_connections", &[], Unit::Count, "Open client connections."),
-    counter("tidegate_connections_refused_total", &[], Unit::Count, "Connections refused because `limit.connections` were open."),
-    gauge("tidegate_kafka_connections", &[], Unit::Count, "Open connections of Kafka's clients."),
-    counter("tidegate_kafka_connections_closed_total", &[], Unit::Count, "Connections of Kafka's clients that the node has closed for an error; the log has the reason."),
-    counter("tidegate_kafka_partition_errors_total", &[API, open("error")], Unit::Count, "Partitions with an error in responses to `Produce` and `Fetch`, by Kafka's name of the error."),
-    histogram("tidegate_kafka_request_seconds", &[API], Unit::Seconds, "Time from a request of Kafka's protocol to its response, by request, with all waits."),
-    gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress, of both protocols; `tidegate_limit_used` has the parts."),
-    gauge("tidegate_limit_used", &[LIMIT], Unit::Count, "How much of the limit is in use, in the unit that its name gives; for a limit of each partition, in the fullest partition."),
-    gauge("tidegate_limit_size", &[LIMIT], Unit::Count, "The size of the limit, in the same unit."),
-    gauge("tidegate_limit_waiters", &[LIMIT], Unit::Count, "Requests and tasks that wait for the limit."),
-    gauge("tidegate_limit_wait_seconds", &[LIMIT], Unit::Seconds, "How long the oldest of them has waited; 0 without one."),
+    counter("tidegate_connections_refused_total", &[], Unit::Count, "Connections refused because `limit.connections` was reached."),
+    gauge("tidegate_kafka_connections", &[], Unit::Count, "Open Kafka client connections."),
+    counter("tidegate_kafka_connections_closed_total", &[], Unit::Count, "Kafka client connections that the node closed because of an error; the log has the reason."),
+    counter("tidegate_kafka_partition_errors_total", &[API, open("error")], Unit::Count, "Partitions with an error in responses to `Produce` and `Fetch`, by Kafka error name."),
+    histogram("tidegate_kafka_request_seconds", &[API], Unit::Seconds, "Time from a Kafka request to its response, by request type, including all waiting."),
+    gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress, over both HTTP and Kafka's protocol; `tidegate_limit_used` has the breakdown."),
+    gauge("tidegate_limit_used", &[LIMIT], Unit::Count, "How much of the limit is in use, in the unit that its name gives; a per-partition limit reports the partition with the highest usage."),
+    gauge("tidegate_limit_size", &[LIMIT], Unit::Count, "The size of the limit, in the same unit as `tidegate_limit_used`."),
+    gauge("tidegate_limit_waiters", &[LIMIT], Unit::Count, "Requests and tasks that are waiting for capacity under the limit."),
+    gauge("tidegate_limit_wait_seconds", &[LIMIT], Unit::Seconds, "How long the limit's oldest waiter has been waiting; 0 if nothing is waiting."),
     gauge("tidegate_live_subscriptions", &[], Unit::Count, "Open subscriptions over WebSocket, server-sent events and NDJSON."),
     counter("tidegate_live_encoded_records_total", &[], Unit::Count, "Records that were encoded for subscriptions. Subscriptions at the same position share them."),
-    counter("tidegate_access_refusals_total", &[Label { name: "code", values: &["unauthenticated", "forbidden", "origin-not-allowed", "quota-exceeded"] }], Unit::Count, "Requests and frames that were refused for their credential, rights, origin or quota, on a node that needs credentials."),
-    counter("tidegate_audit_events_dropped_total", &[Label { name: "kind", values: &["change", "refusal", "token"] }], Unit::Count, "Events that were not written to the audit topic: refusals beyond 100 in a second, and events for which the topic was not available."),
-    gauge("tidegate_audit_outbox_events", &[], Unit::Count, "Changes of the accounts that wait in the metadata until the audit topic has them."),
+    counter("tidegate_access_refusals_total", &[Label { name: "code", values: &["unauthenticated", "forbidden", "origin-not-allowed", "quota-exceeded"] }], Unit::Count, "Requests and frames that were rejected because of their credential, permissions, origin or quota, on a node that requires credentials."),
+    counter("tidegate_audit_events_dropped_total", &[Label { name: "kind", values: &["change", "refusal", "token"] }], Unit::Count, "Events that were not written to the audit topic: refusals in excess of 100 per second, and events for which the topic was not available."),
+    gauge("tidegate_audit_outbox_events", &[], Unit::Count, "Account changes that are kept in the metadata until they have been written to the audit topic."),
     // Identity providers.
     counter("tidegate_jwks_fetches_total", &[Label { name: "outcome", values: &["ok", "failed"] }], Unit::Count, "Fetches of the keys of identity providers, by outcome; the log has the issuer and the reason of a failure."),
     counter("tidegate_jwt_signature_checks_total", &[], Unit::Count, "JWTs whose signature was checked because they were not in the cache of verified tokens."),
@@ -127,17 +124,17 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_unlisted_topics", &[], Unit::Count, "Topics without their own time series: only the 1,000 oldest topics have them."),
     gauge("tidegate_unlisted_partitions", &[], Unit::Count, "Partitions without their own time series: only 2,000 partitions have them, beginning with those of the oldest topics."),
     // Transactions.
-    counter("tidegate_transactions_total", &[OUTCOME], Unit::Count, "Transactions that the coordinators of this node have ended: committed, or the reason of the abort."),
-    counter("tidegate_transactions_orphaned_total", &[], Unit::Count, "Abort markers for transactions that their coordinator did not know, as after it has moved."),
+    counter("tidegate_transactions_total", &[OUTCOME], Unit::Count, "Transactions completed by this node's coordinators, by outcome: committed, or the reason for the abort."),
+    counter("tidegate_transactions_orphaned_total", &[], Unit::Count, "Abort markers for transactions that their coordinator did not know about, for example after the coordinator moved."),
     gauge("tidegate_transactions_open", &[], Unit::Count, "Transactions that are open in the partitions which this node leads."),
-    gauge("tidegate_transaction_oldest_seconds", &[], Unit::Seconds, "How long the oldest of the open transactions has held up readers on this node; 0 without one."),
+    gauge("tidegate_transaction_oldest_seconds", &[], Unit::Seconds, "How long the oldest open transaction has blocked readers on this node; 0 if none is open."),
     // Consumer groups.
     gauge("tidegate_group_lag_records", &[GROUP, TOPIC], Unit::Count, "Records of the topic that the group has not read yet."),
-    gauge("tidegate_group_lag_seconds", &[GROUP, TOPIC], Unit::Seconds, "Age of the oldest record of the topic that the group has not read yet, by its timestamp; 0 if the group has read all."),
+    gauge("tidegate_group_lag_seconds", &[GROUP, TOPIC], Unit::Seconds, "Age of the oldest record of the topic that the group has not read yet, by its timestamp; 0 if the group has no lag."),
     gauge("tidegate_unlisted_groups", &[], Unit::Count, "Pairs of group and topic without their own time series: only 1,000 have them."),
     // Queues.
-    gauge("tidegate_queue_records", &[QUEUE, Label { name: "state", values: &["unread", "ready", "blocked", "delayed", "leased", "dead_lettering", "dead"] }], Unit::Count, "Records that the queue has not finished, and dead letters that are neither redriven nor discarded. Only the queue's coordinator has its series."),
-    counter("tidegate_queue_ended_records_total", &[QUEUE, Label { name: "end", values: &["acknowledged", "dead", "expired", "compacted", "lost", "skipped"] }], Unit::Count, "Records that have ended since the queue was created, by their end."),
+    gauge("tidegate_queue_records", &[QUEUE, Label { name: "state", values: &["unread", "ready", "blocked", "delayed", "leased", "dead_lettering", "dead"] }], Unit::Count, "Records that the queue has not finished, and dead letters that are neither redriven nor discarded. Only the queue's coordinator reports these series."),
+    counter("tidegate_queue_ended_records_total", &[QUEUE, Label { name: "end", values: &["acknowledged", "dead", "expired", "compacted", "lost", "skipped"] }], Unit::Count, "Records that the queue has finished since it was created, by outcome."),
     gauge("tidegate_queue_oldest_ready_seconds", &[QUEUE], Unit::Seconds, "Age of the record that a worker gets next, by its timestamp or its due time; 0 if no record is ready."),
     gauge("tidegate_queue_stalled", &[QUEUE], Unit::Count, "1 if a limit or an error stops a part of the queue's work; `tidegate queue describe` has the reason."),
     counter("tidegate_queue_pushes_total", &[Label { name: "outcome", values: &["delivered", "failed", "throttled", "unreachable"] }], Unit::Count, "Requests that the queues of this node have sent to their endpoints, by outcome."),
@@ -146,18 +143,18 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_partitions", &[Label { name: "state", values: &["online", "read-only", "offline"] }], Unit::Count, "Partitions of this node, by state."),
     gauge("tidegate_disk_free_bytes", &[DIRECTORY], Unit::Bytes, "Free bytes on the disk of the data directory."),
     gauge("tidegate_disk_total_bytes", &[DIRECTORY], Unit::Bytes, "Size of the disk of the data directory."),
-    gauge("tidegate_journal_accepting", &[], Unit::Count, "1 if small appends share the syncs of the journal; 0 if it is off, full or closed."),
-    gauge("tidegate_journal_used_bytes", &[], Unit::Bytes, "The part of the journal that a start after a crash would replay."),
+    gauge("tidegate_journal_accepting", &[], Unit::Count, "1 if the journal (the write-ahead log through which small appends share syncs) accepts appends; 0 if it is off, full or closed."),
+    gauge("tidegate_journal_used_bytes", &[], Unit::Bytes, "Bytes of the journal that would be replayed after a crash."),
     gauge("tidegate_disk_full", &[], Unit::Count, "1 if records are refused because the disk is full, otherwise 0."),
     // The metadata quorum and the controller.
     gauge("tidegate_raft_term", &[], Unit::Count, "The term of the metadata quorum, as this node knows it."),
     gauge("tidegate_raft_is_leader", &[], Unit::Count, "1 if this node considers itself the leader of the metadata quorum, otherwise 0."),
     gauge("tidegate_raft_applied_index", &[], Unit::Count, "The metadata version of this node."),
     gauge("tidegate_raft_apply_lag", &[], Unit::Count, "Entries of this node's metadata log that are not applied yet."),
-    counter("tidegate_raft_elections_total", &[], Unit::Count, "Elections of the metadata quorum that this node has called."),
+    counter("tidegate_raft_elections_total", &[], Unit::Count, "Elections of the metadata quorum that this node has started."),
     counter("tidegate_raft_votes_granted_total", &[], Unit::Count, "Votes that this node has given to other nodes."),
     histogram("tidegate_raft_commit_seconds", &[], Unit::Seconds, "Time until a change of the metadata is committed and applied, on the leader."),
-    gauge("tidegate_cluster_active_controller", &[], Unit::Count, "1 if this node is the controller and a majority of the voters answers it, otherwise 0."),
+    gauge("tidegate_cluster_active_controller", &[], Unit::Count, "1 if this node is the controller and a majority of the voters responds to it, otherwise 0."),
     gauge("tidegate_cluster_nodes", &[Label { name: "state", values: &["online", "fenced", "stopping"] }], Unit::Count, "Registered nodes, by state."),
     gauge("tidegate_cluster_offline_partitions", &[], Unit::Count, "Partitions of the cluster without a leader."),
     gauge("tidegate_cluster_under_replicated_partitions", &[], Unit::Count, "Partitions of the cluster with fewer in-sync replicas than replicas."),
@@ -167,21 +164,21 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_isr_expands_total", &[], Unit::Count, "Replicas that joined the in-sync replicas while this node was the controller."),
     gauge("tidegate_cluster_under_min_isr_partitions", &[], Unit::Count, "Partitions of the cluster with fewer in-sync replicas than `min.insync.replicas`; they refuse `acks=all`."),
     gauge("tidegate_cluster_at_min_isr_partitions", &[], Unit::Count, "Partitions of the cluster that have lost in-sync replicas, and refuse `acks=all` if they lose one more."),
-    gauge("tidegate_replica_lag_max_records", &[], Unit::Count, "The most records that a follower of a partition led by this node lacks."),
-    gauge("tidegate_replica_lag_max_seconds", &[], Unit::Seconds, "The longest time for which a follower of a partition led by this node has not reached an earlier end of the log."),
+    gauge("tidegate_replica_lag_max_records", &[], Unit::Count, "Maximum follower lag in records, over the partitions that this node leads."),
+    gauge("tidegate_replica_lag_max_seconds", &[], Unit::Seconds, "Maximum time since a follower last caught up with the leader's log, over the partitions that this node leads."),
     gauge("tidegate_replicas_stalled", &[], Unit::Count, "Replicas of this node that are out of sync and have copied nothing for a minute, although their leader is online."),
     counter("tidegate_replication_sent_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent to followers, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (below 32 KiB, and with TLS)."),
     counter("tidegate_follower_read_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has read for clients from replicas that it does not lead."),
     counter("tidegate_replication_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has copied from leaders."),
-    counter("tidegate_forwarded_requests_total", &[], Unit::Count, "Calls to the leaders of partitions on other nodes, made for the clients of this node."),
-    counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a failed TLS handshake, a wrong secret, or no common message version."),
-    // TLS.
-    gauge("tidegate_clock_skew_seconds", &[], Unit::Seconds, "How far the system's clock is from that of most members, or from its own time before a recent jump."),
-    gauge("tidegate_tls_certificate_expiry_seconds", &[LISTENER], Unit::UnixSeconds, "End of the certificate that the listener uses, in seconds since 1970-01-01 UTC; 0 without TLS."),
+    counter("tidegate_forwarded_requests_total", &[], Unit::Count, "Requests forwarded to partition leaders on other nodes on behalf of this node's clients."),
+    counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused because of a caller that is not a node, a failed TLS handshake, a wrong secret, or no common message version."),
+    // The clock and TLS.
+    gauge("tidegate_clock_skew_seconds", &[], Unit::Seconds, "How far the system clock differs from the clocks of most cluster members, or from its own time before a recent jump."),
+    gauge("tidegate_tls_certificate_expiry_seconds", &[LISTENER], Unit::UnixSeconds, "Expiry time of the certificate that the listener uses, in seconds since 1970-01-01 UTC; 0 without TLS."),
     counter("tidegate_tls_reload_failures_total", &[LISTENER], Unit::Count, "Changes of the listener's TLS files that could not be used; the previous files stay in use."),
-    counter("tidegate_tls_handshake_failures_total", &[], Unit::Count, "Connections to the client listener whose TLS handshake failed, also those that sent plain HTTP."),
+    counter("tidegate_tls_handshake_failures_total", &[], Unit::Count, "Connections to the client listener whose TLS handshake failed, including those that sent plain HTTP."),
     // Writing and reading.
-    histogram("tidegate_log_append_seconds", &[], Unit::Seconds, "Duration of a write to a log, without its sync."),
+    histogram("tidegate_log_append_seconds", &[], Unit::Seconds, "Duration of a write to a log, excluding its sync."),
     histogram("tidegate_log_fsync_seconds", &[], Unit::Seconds, "Duration of a sync of a log or of the journal; check it first if produce requests are slow."),
     histogram("tidegate_batch_records", &[], Unit::Count, "Records in a written batch."),
     counter("tidegate_cold_reads_total", &[], Unit::Count, "Reads for fetches that had to wait for the disk; each reads a page of records, or up to 1 MiB of stored batches."),
@@ -203,16 +200,16 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_recovery_partitions_remaining", &[], Unit::Count, "Partitions that the starting node has not opened yet."),
     counter("tidegate_recovery_read_bytes_total", &[], Unit::Bytes, "Bytes that the node read to check the logs when it started."),
     counter("tidegate_recovery_truncated_bytes_total", &[], Unit::Bytes, "Bytes of incomplete, unacknowledged writes that the node removed when it started."),
-    counter("tidegate_recovery_lost_records_total", &[], Unit::Count, "Records that clients could read before the machine failed, and that are lost; only in topics whose writes are not synced."),
+    counter("tidegate_recovery_lost_records_total", &[], Unit::Count, "Records that clients could read but that this node's logs have lost, detected when a log is opened or repaired. Causes are the loss of unsynced writes with `durability=replicated`, and truncated or missing log files with any durability."),
     // Damage and truncation.
     counter("tidegate_scan_bytes_total", &[], Unit::Bytes, "Bytes that the scan for damage has verified."),
-    counter("tidegate_replicas_discarded_total", &[], Unit::Count, "Damaged replicas that the node has given up, to copy them anew."),
+    counter("tidegate_replicas_discarded_total", &[], Unit::Count, "Damaged replicas that the node has discarded in order to re-replicate them."),
     counter("tidegate_log_truncations_total", &[], Unit::Count, "Times that a follower has removed records which its leader does not have."),
-    counter("tidegate_log_truncated_records_total", &[], Unit::Count, "Records that were removed in this way."),
-    gauge("tidegate_node_lease_valid", &[], Unit::Count, "1 while the voters confirm the node, so that it serves requests; otherwise 0."),
+    counter("tidegate_log_truncated_records_total", &[], Unit::Count, "Records that followers removed because their leader does not have them."),
+    gauge("tidegate_node_lease_valid", &[], Unit::Count, "1 while a majority of the voters keeps renewing the node's lease, which allows the node to serve requests; otherwise 0."),
     // The process.
     gauge("tidegate_build_info", &[open("version")], Unit::Count, "Always 1; the label is the version of the node."),
-    counter("process_cpu_seconds_total", &[], Unit::Seconds, "Processor time of the process, user and system."),
+    counter("process_cpu_seconds_total", &[], Unit::Seconds, "CPU time of the process, user and system."),
     gauge("process_resident_memory_bytes", &[], Unit::Bytes, "Resident memory of the process."),
     gauge("process_virtual_memory_bytes", &[], Unit::Bytes, "Virtual memory of the process."),
     gauge("process_open_fds", &[], Unit::Count, "Open file descriptors of the process."),

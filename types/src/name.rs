@@ -1,4 +1,4 @@
-//! Topic names.
+//! Validates topic names, and defines the names that are reserved for internal topics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
-/// The names of internal topics, present and planned, and those of Kafka. Clients may have any other name, so the list
-/// must never grow. `__checksum` is the last entry of checkpoint files.
+/// The names reserved for existing and planned internal topics, and for Kafka's. The list must never grow, because
+/// clients may already use any other name. `__checksum` is reserved because it is the last entry of checkpoint files.
 const RESERVED: [&str; 8] = [
     "__audit",
     "__checksum",
@@ -19,19 +19,19 @@ const RESERVED: [&str; 8] = [
     "__share_group_state",
     "__transaction_state",
 ];
-/// The names of all further internal topics begin with this.
+/// The prefix that is reserved for the names of internal topics that are not listed in `RESERVED`.
 const RESERVED_PREFIX: &str = "__tidegate";
 
-/// Why a name was refused.
+/// Why a topic name is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     #[error("the name is empty")]
     Empty,
     /// Longer than [`limits::TOPIC_NAME_BYTES_MAX`].
-    #[error("the name has {0} characters, more than {max}", max = limits::TOPIC_NAME_BYTES_MAX)]
+    #[error("the name has {0} characters, more than {max}; shorten it", max = limits::TOPIC_NAME_BYTES_MAX)]
     TooLong(usize),
-    /// `.` and `..`, which are other directories.
-    #[error("'.' and '..' are not names")]
+    /// `.` or `..`, which have a special meaning as directory names.
+    #[error("'.' and '..' are not valid names for a topic")]
     Dots,
     /// A character that is not allowed.
     #[error("the character {0:?} is not allowed: only ASCII letters, digits, '.', '_' and '-'")]

@@ -1,4 +1,4 @@
-//! Offsets and leader epochs.
+//! The types for record offsets and leader epochs.
 
 use std::fmt;
 
@@ -18,12 +18,12 @@ impl Offset {
     /// The largest offset: 2⁵³ − 1.
     pub const MAX: Self = Self((1 << 53) - 1);
 
-    /// `None` if `offset` is not below 2⁵³.
+    /// Creates an offset; `None` if `offset` is 2⁵³ or more.
     pub const fn new(offset: u64) -> Option<Self> {
         if offset <= Self::MAX.0 { Some(Self(offset)) } else { None }
     }
 
-    /// From a signed field of a file or a batch; `None` if it is negative or too large.
+    /// Converts a signed offset read from a file or a batch; `None` if it is negative or too large.
     pub const fn from_i64(offset: i64) -> Option<Self> {
         if offset < 0 { None } else { Self::new(offset.unsigned_abs()) }
     }
@@ -32,7 +32,7 @@ impl Offset {
         self.0
     }
 
-    /// The number as it is stored in files.
+    /// Returns the offset as the signed integer that files and batches store.
     pub const fn to_i64(self) -> i64 {
         self.0.cast_signed()
     }

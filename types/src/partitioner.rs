@@ -1,4 +1,4 @@
-//! The partition of a key, as Kafka's clients compute it.
+//! Maps a key to a partition in the same way as Kafka's clients.
 
 use crate::PartitionIndex;
 

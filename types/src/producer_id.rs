@@ -1,4 +1,4 @@
-//! Producers, as the header of a batch names them: id, epoch and sequence. They identify a repeated request.
+//! The producer id, epoch and sequence in a batch header, with which the node recognises retries.
 //!
 //! ```text
 //!   producer id   below 2^53   assigned: a number from the controller's blocks, and 20 bits of a keyed hash of it
@@ -11,44 +11,47 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The bit of ids that a coordinator of transactions gives out.
+/// The bit that marks producer ids assigned by a transaction coordinator.
 pub const TRANSACTIONAL_IDS: i64 = 1 << 60;
-/// The bit of ids that are derived from producer names.
+/// The bit that marks producer ids that are hashes of a producer name chosen by the client.
 pub const NAMED_IDS: i64 = 1 << 61;
-/// The bit of ids that are derived from idempotency keys. Each such id belongs to one request, or to one chunk of a
-/// request.
+/// The bit that marks producer ids that are hashes of an `Idempotency-Key`. Each such id belongs to one request, or to
+/// one separately written part of a streamed request.
 pub const IDEMPOTENCY_KEY_IDS: i64 = 1 << 62;
-/// The lower bits of an assigned id are a hash of its number, keyed with the cluster's secret. A client therefore
-/// cannot guess the id of another client, and the cluster recognises ids of other clusters.
+/// How many low bits of an assigned producer id hold a hash of its serial number, keyed with the cluster's secret. A
+/// client therefore cannot guess the id of another client, and the cluster recognises ids of other clusters.
 pub const CHECK_BITS: u32 = 20;
-/// The number of ids that can be assigned. All are below 2⁵³, since they are numbers in JSON.
+/// The number of producer ids that the cluster can assign. All are below 2⁵³, so that JSON numbers represent them
+/// exactly.
 pub const NUMBERS_MAX: i64 = (1 << (53 - CHECK_BITS)) - 1;
 
-/// The number in an assigned id, from 1; 0 or less if the id was not assigned.
+/// Extracts the serial number, which starts at 1, from a producer id that the controller assigned. Returns 0 or less if
+/// the id was not assigned.
 pub const fn number_of(id: i64) -> i64 {
     id >> CHECK_BITS
 }
 
-/// The largest epoch of a batch. After it, a producer needs another id.
+/// The largest producer epoch that a batch header can hold. After it, a producer needs a new id.
 pub const EPOCH_MAX: i16 = i16::MAX;
-/// The first epoch that is assigned to a producer name. Clients that use a name without an assigned id choose lower
-/// epochs, so theirs never equal an assigned one.
+/// The first epoch that the cluster assigns to a named producer. Clients that choose their own epochs use lower values,
+/// so the two kinds never collide.
 pub const FIRST_ASSIGNED_EPOCH: i64 = 1 << 15;
 
-/// The epoch that batches have for an epoch of a producer name. After 32,768 assigned epochs the name gets another
-/// producer id.
+/// Converts a named producer's epoch to the 16-bit epoch in batch headers. After 32,768 assigned epochs, the name gets
+/// a new producer id.
 pub const fn epoch_in_batch(epoch: i64) -> i16 {
     (epoch & (FIRST_ASSIGNED_EPOCH - 1)) as i16
 }
 
-/// A producer id by its origin. Batches and files hold the number.
+/// A producer id, classified by its origin. Batches and files store only the number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProducerId {
-    /// Assigned by the controller or by a coordinator of transactions; in copied batches by another cluster.
+    /// An id assigned by the controller or a transaction coordinator, or by another cluster if the batch was copied
+    /// from there.
     Assigned(i64),
-    /// Derived from a producer's name.
+    /// An id that is a hash of the producer name that the client chose.
     Named(i64),
-    /// Derived from an `Idempotency-Key`.
+    /// An id that is a hash of a request's `Idempotency-Key` header.
     IdempotencyKey(i64),
 }
 
@@ -63,7 +66,7 @@ impl ProducerId {
         }
     }
 
-    /// Whether the id is derived from an `Idempotency-Key`. Otherwise the producer counts its records.
+    /// Whether the id is derived from an `Idempotency-Key`. Otherwise the producer uses sequence numbers.
     pub const fn is_idempotency_key(self) -> bool {
         matches!(self, Self::IdempotencyKey(_))
     }
@@ -81,19 +84,19 @@ pub struct ProducerSequence {
 }
 
 impl ProducerSequence {
-    /// Whether the id is derived from an `Idempotency-Key`. Otherwise the producer counts its records.
+    /// Whether the id is derived from an `Idempotency-Key`. Otherwise the producer uses sequence numbers.
     pub const fn is_idempotency_key(self) -> bool {
         matches!(ProducerId::from_i64(self.id), Some(id) if id.is_idempotency_key())
     }
 
-    /// The same producer `records` records later.
+    /// The same producer id and epoch, with the sequence advanced by `records`.
     #[must_use]
     pub fn advanced_by(self, records: u32) -> Self {
         Self { sequence: sequence_after(self.sequence, records), ..self }
     }
 }
 
-/// The sequence `records` records after `sequence`. 0 follows 2³¹−1.
+/// Adds `records` to a producer's sequence number, wrapping from 2³¹−1 to 0.
 pub fn sequence_after(sequence: i32, records: u32) -> i32 {
     let sum = sequence.unsigned_abs().wrapping_add(records) & i32::MAX.unsigned_abs();
     sum.cast_signed()

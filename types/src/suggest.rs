@@ -1,6 +1,7 @@
 //! "Did you mean": finds the known name that is most similar to an unknown one.
 
-/// The name in `known` that `wrong` was probably meant to be; `None` if none is similar.
+/// Returns the name in `known` with the smallest edit distance from `wrong`. Returns `None` if every name differs in
+/// more than about a third of its characters, or if `wrong` is longer than 64 bytes.
 pub fn nearest<'a>(wrong: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // The comparison takes time proportional to the product of both lengths, so long input is not compared.
     const COMPARED_BYTES_MAX: usize = 64;

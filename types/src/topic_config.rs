@@ -13,34 +13,34 @@ use crate::limits;
 use crate::record::Encoding;
 use crate::time::Timestamp;
 
-/// When a record counts as written.
+/// The topic config `durability`, which decides whether a record must be synced to disk before it counts as written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Durability {
-    /// When a finished `fdatasync` covers it.
+    /// A record counts as written once it has been synced to disk with `fdatasync`.
     Fsync,
-    /// When the operating system has it on all in-sync replicas, as in Kafka.
+    /// A record counts as written once it is in the page cache of all in-sync replicas, as in Kafka.
     Replicated,
 }
 
 impl Durability {
-    /// The one of both that promises less.
+    /// Returns the weaker of the two guarantees.
     #[must_use]
     pub fn weaker(self, other: Self) -> Self {
         if self == Self::Fsync { other } else { self }
     }
 }
 
-/// The timestamp of a record.
+/// The source of a record's timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer's timestamp.
     CreateTime,
-    /// The time of writing.
+    /// The time at which the leader appended the record to the log.
     LogAppendTime,
 }
 
-/// What happens to old records.
+/// The topic config `cleanup.policy`: whether old records are deleted by retention, compacted, or both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Old segments are deleted.
@@ -98,24 +98,25 @@ impl ConfigType {
     }
 }
 
-/// Reads a value of [`ConfigType::Networks`].
+/// Parses a comma-separated list of IP networks, the value of a [`ConfigType::Networks`] config.
 pub(crate) fn networks(value: &str) -> Option<Vec<IpNet>> {
     value.split(',').map(str::trim).filter(|text| !text.is_empty()).map(|text| text.parse().ok()).collect()
 }
 
-/// Which part of a config has an effect in this version. All configs are checked and stored.
+/// Whether this version of Tidegate implements a config fully, partly or not at all. The config is validated and stored
+/// in every case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigEffect {
-    /// The whole config.
+    /// The config is fully implemented.
     Full,
-    /// A part, as described.
+    /// The config is only partly implemented. The text says which part.
     Part(&'static str),
-    /// Nothing yet.
+    /// The config is accepted and stored, but has no effect yet.
     None,
 }
 
 impl ConfigEffect {
-    /// One word for programs: `yes`, `part` or `no`.
+    /// Whether the config has an effect, as a machine-readable word: `yes`, `part` or `no`.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Full => "yes",
@@ -125,7 +126,7 @@ impl ConfigEffect {
     }
 }
 
-/// The text in the guide.
+/// Describes whether the config has an effect, for the guide.
 impl fmt::Display for ConfigEffect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -136,18 +137,18 @@ impl fmt::Display for ConfigEffect {
     }
 }
 
-/// A config.
+/// The name, type, default value and description of a config.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigDefinition {
-    /// Kafka's name; for other configs a name in the same style.
+    /// Kafka's name for the config, or a name in the same style if Kafka has no such config.
     pub name: &'static str,
     /// The type of the value.
     pub kind: ConfigType,
     /// The default value.
     pub default: &'static str,
-    /// The meaning, in one sentence.
+    /// A short description of the config, for the documentation.
     pub description: &'static str,
-    /// Which part of the config has an effect in this version.
+    /// Whether this version of Tidegate implements the config fully, partly or not at all.
     pub effect: ConfigEffect,
 }
 
@@ -156,8 +157,8 @@ const fn at_least(min: i64) -> ConfigType {
 }
 
 impl ConfigDefinition {
-    /// The default for a topic with this replication factor. For `min.insync.replicas` it is the majority, which no
-    /// constant can say.
+    /// The default for a topic with this replication factor. It differs from `default` only for `min.insync.replicas`,
+    /// which defaults to a majority of the replicas.
     pub fn default_with(&self, replication_factor: u16) -> String {
         if self.name == "min.insync.replicas" {
             (replication_factor / 2 + 1).to_string()
@@ -179,9 +180,10 @@ pub(crate) const fn define(
 /// The largest `long`, which means "never" in Kafka.
 const NEVER: &str = "9223372036854775807";
 
-/// The name of the config with the encoding of values that have none of their own.
+/// The name of the config that says whether HTTP readers receive a value as JSON, text or bytes if its producer did not
+/// specify that.
 pub const VALUE_ENCODING: &str = "value.encoding";
-/// The name of the config with the time for which queues can keep records.
+/// The name of the config that limits how long queues can keep records past their retention.
 pub const QUEUE_HOLD: &str = "queue.hold.ms";
 
 /// All topic configs, ordered by name.
@@ -189,30 +191,30 @@ pub const QUEUE_HOLD: &str = "queue.hold.ms";
 pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("cleanup.policy", ConfigType::ListOf(&["delete", "compact"]), "delete", "How old records are removed: 'delete' deletes old segments; 'compact' keeps only the latest record of each key and requires keys. An empty list keeps all records."),
     define("compression.type", ConfigType::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]), "producer", "Compression of batches on disk; 'producer' keeps the producer's compression."),
-    define("delete.retention.ms", at_least(0), "86400000", "Time for which a compacted topic keeps tombstones after their first compaction, in ms."),
+    define("delete.retention.ms", at_least(0), "86400000", "How long a compacted topic keeps tombstones after their first compaction, in ms."),
     define("durability", ConfigType::OneOf(&["fsync", "replicated"]), "fsync", "When a record counts as written: 'fsync' when it is synced to disk, 'replicated' when the operating system has it on every in-sync replica."),
-    define("file.delete.delay.ms", at_least(0), "60000", "Time from the deletion of a segment by retention to the deletion of its files, in ms. A trim deletes files at once."),
-    define("flush.messages", at_least(1), NEVER, "Number of records between two syncs with durability=replicated."),
-    define("flush.ms", at_least(0), NEVER, "Time between two syncs with durability=replicated, in ms."),
+    define("file.delete.delay.ms", at_least(0), "60000", "How long a segment's files stay on disk after retention deletes the segment, in ms. A trim deletes files immediately."),
+    define("flush.messages", at_least(1), NEVER, "Number of records between syncs with durability=replicated."),
+    define("flush.ms", at_least(0), NEVER, "Time between syncs with durability=replicated, in ms."),
     define("idempotency.window.entries", ConfigType::Integer { min: 1, max: 2_000_000 }, "1000000", "Maximum number of Idempotency-Keys that a partition stores. When it is exceeded, the oldest keys are removed."),
-    define("idempotency.window.ms", ConfigType::Integer { min: 1_000, max: 604_800_000 }, "600000", "Time for which a partition stores an Idempotency-Key after its records were written, in ms."),
+    define("idempotency.window.ms", ConfigType::Integer { min: 1_000, max: 604_800_000 }, "600000", "How long a partition stores an Idempotency-Key after its records were written, in ms."),
     define("index.interval.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "4096", "Size of the log between two entries of the offset index, in bytes."),
-    define("max.compaction.lag.ms", at_least(1), NEVER, "Maximum time from the writing of a record to its compaction, in ms."),
+    define("max.compaction.lag.ms", at_least(1), NEVER, "Maximum time between writing a record and compacting it, in ms."),
     define("max.message.bytes", ConfigType::Integer { min: 0, max: limits::BATCH_BYTES_MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes."),
     define("message.timestamp.after.max.ms", at_least(0), "3600000", "Maximum time by which a record's timestamp can be later than the node's clock, in ms."),
     define("message.timestamp.before.max.ms", at_least(0), NEVER, "Maximum time by which a record's timestamp can be earlier than the node's clock, in ms."),
     define("message.timestamp.type", ConfigType::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime", "Source of records' timestamps: the producer (CreateTime) or the leader's clock at the time of writing (LogAppendTime)."),
-    define("min.cleanable.dirty.ratio", ConfigType::Ratio, "0.5", "Share of a log's bytes that must be uncompacted before the log is compacted."),
-    define("min.compaction.lag.ms", at_least(0), "0", "Minimum time from the writing of a record to its compaction, in ms."),
-    define("min.insync.replicas", ConfigType::Integer { min: 1, max: i32::MAX as i64 }, "1", "Minimum number of in-sync replicas for acks=all; the default is the majority of the replicas."),
-    define(QUEUE_HOLD, at_least(0), "2592000000", "Time beyond retention.ms for which records are kept that a queue has not finished, in ms. It is also the longest delay of a record."),
+    define("min.cleanable.dirty.ratio", ConfigType::Ratio, "0.5", "Fraction of a log's bytes that must be uncompacted before the log is compacted."),
+    define("min.compaction.lag.ms", at_least(0), "0", "Minimum time between writing a record and compacting it, in ms."),
+    define("min.insync.replicas", ConfigType::Integer { min: 1, max: i32::MAX as i64 }, "1", "Minimum number of in-sync replicas for a write with acks=all to be accepted. Unlike in Kafka, the default is a majority of the partition's replicas: 1 of 1, 2 of 2 or 3, and 3 of 4 or 5."),
+    define(QUEUE_HOLD, at_least(0), "2592000000", "How long past retention.ms a record is kept if a queue has not finished it, in ms. It is also the maximum delivery delay of a record."),
     define("retention.bytes", at_least(-1), "-1", "Maximum size of a partition in bytes. When it is exceeded, the oldest segments are deleted; -1 means no limit."),
-    define("retention.ms", at_least(-1), "604800000", "Time for which records are kept after they were written, in ms. Their timestamps have no influence; -1 means no limit."),
-    define("segment.bytes", ConfigType::Integer { min: limits::SEGMENT_BYTES_MIN as i64, max: limits::SEGMENT_BYTES_MAX as i64 }, "1073741824", "Maximum size of a segment in bytes; then a new segment begins."),
-    define("segment.index.bytes", ConfigType::Integer { min: 1024, max: i32::MAX as i64 }, "10485760", "Maximum size of a segment's index in bytes; then a new segment begins."),
-    define("segment.ms", at_least(1), "604800000", "Maximum time for which a segment is written, in ms; then a new segment begins. The records' timestamps have no influence."),
-    define("unclean.leader.election.enable", ConfigType::Boolean, "false", "Whether a replica that is not in sync can become the leader if no other replica can. Records may then be lost."),
-    define(VALUE_ENCODING, ConfigType::OneOf(&["unknown", "json", "text", "bytes"]), "unknown", "Encoding in which HTTP readers get values that have none of their own, such as those of Kafka's clients. The stored bytes do not change."),
+    define("retention.ms", at_least(-1), "604800000", "How long records are kept after they were written, in ms. Record timestamps are ignored; -1 means no limit."),
+    define("segment.bytes", ConfigType::Integer { min: limits::SEGMENT_BYTES_MIN as i64, max: limits::SEGMENT_BYTES_MAX as i64 }, "1073741824", "Maximum size of a segment in bytes. When it is reached, a new segment starts."),
+    define("segment.index.bytes", ConfigType::Integer { min: 1024, max: i32::MAX as i64 }, "10485760", "Maximum size of a segment's index in bytes. When it is reached, a new segment starts."),
+    define("segment.ms", at_least(1), "604800000", "Maximum time for which a segment is written, in ms. When it is reached, a new segment starts. Record timestamps are ignored."),
+    define("unclean.leader.election.enable", ConfigType::Boolean, "false", "Whether an out-of-sync replica can become the leader if no other replica can, which may lose acknowledged records. Even if false, the longest log is elected uncleanly when all replicas have reported their logs and none is intact, unless the eligible replicas are all empty, unreadable or older copies."),
+    define(VALUE_ENCODING, ConfigType::OneOf(&["unknown", "json", "text", "bytes"]), "unknown", "Encoding in which HTTP readers receive values that were written without an encoding, for example by Kafka clients. The stored bytes do not change."),
 ];
 
 /// Why a config was refused.
@@ -225,20 +227,20 @@ pub enum ConfigError {
     #[error("{name} must be {kind}, not '{value}'")]
     Value {
         name: &'static str,
-        /// The type of the value.
+        /// The type of value that the config requires.
         kind: ConfigType,
         /// The value that was given.
         value: String,
     },
 }
 
-/// The config `name`.
+/// Looks up the definition of the topic config `name`.
 pub fn definition(name: &str) -> Option<&'static ConfigDefinition> {
     DEFINITIONS.iter().find(|d| d.name == name)
 }
 
-/// Whether `name` has an effect in this version. Unknown configs count as having one: the caller may be older than the
-/// node.
+/// Whether this version implements the topic config `name`. True for an unknown name, because the caller may be a
+/// client that is older than the node.
 pub fn acts(name: &str) -> bool {
     definition(name).is_none_or(|definition| definition.effect != ConfigEffect::None)
 }
@@ -252,7 +254,7 @@ pub fn caution(name: &str) -> Option<String> {
     }
 }
 
-/// Checks a name and a value.
+/// Checks that `name` is a topic config and that `value` is valid for it.
 ///
 /// # Errors
 /// [`ConfigError`] if the config does not exist or does not accept the value.
@@ -264,65 +266,66 @@ pub fn check(name: &str, value: &str) -> Result<(), ConfigError> {
     Err(ConfigError::Value { name: definition.name, kind: definition.kind, value: value.to_owned() })
 }
 
-/// The configs that have an effect, with their types.
+/// The parsed values of a topic's configs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
-    /// `cleanup.policy`
+    /// Whether old records are deleted, compacted or both (`cleanup.policy`).
     pub cleanup_policy: CleanupPolicy,
-    /// `compression.type`; `None` is `producer`.
+    /// The codec for stored batches (`compression.type`); `None` keeps the producer's compression.
     pub compression: Option<Codec>,
-    /// `max.compaction.lag.ms`
+    /// The maximum time before a record is compacted (`max.compaction.lag.ms`).
     pub compaction_lag_ms_max: i64,
-    /// `min.compaction.lag.ms`
+    /// The minimum time before a record is compacted (`min.compaction.lag.ms`).
     pub compaction_lag_ms_min: i64,
-    /// `delete.retention.ms`
+    /// How long compaction keeps tombstones (`delete.retention.ms`).
     pub delete_retention_ms: i64,
-    /// `min.cleanable.dirty.ratio`
+    /// The uncompacted fraction of the log that triggers compaction (`min.cleanable.dirty.ratio`).
     pub dirty_ratio_min: f64,
-    /// `durability`
+    /// Whether a record must be synced to disk before it counts as written (`durability`).
     pub durability: Durability,
-    /// `flush.messages`
+    /// The number of records between syncs with `durability=replicated` (`flush.messages`).
     pub flush_records: u64,
-    /// `flush.ms`; `None` is never.
+    /// The time between syncs with `durability=replicated` (`flush.ms`); `None` disables timed syncs.
     pub flush_interval: Option<Duration>,
-    /// `idempotency.window.entries`
+    /// The maximum number of idempotency keys that a partition remembers (`idempotency.window.entries`).
     pub key_window_entries: usize,
-    /// `idempotency.window.ms`
+    /// How long a partition remembers an idempotency key (`idempotency.window.ms`).
     pub key_window_ms: i64,
-    /// `index.interval.bytes`
+    /// The bytes of log data between two entries of the offset index (`index.interval.bytes`).
     pub index_interval_bytes: u64,
-    /// `max.message.bytes`
+    /// The maximum size of a stored batch (`max.message.bytes`).
     pub batch_bytes_max: usize,
-    /// `message.timestamp.type`
+    /// Whether the producer or the leader sets record timestamps (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`
+    /// How far a record's timestamp may lie in the past (`message.timestamp.before.max.ms`).
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`
+    /// How far a record's timestamp may lie in the future (`message.timestamp.after.max.ms`).
     pub timestamp_after_max_ms: i64,
     /// `min.insync.replicas`; `None` is the majority of a partition's replicas.
     pub in_sync_min: Option<usize>,
-    /// `unclean.leader.election.enable`
+    /// Whether an out-of-sync replica may become the leader (`unclean.leader.election.enable`).
     pub unclean_election: bool,
-    /// `retention.ms`; `None` is no bound.
+    /// How long records are kept (`retention.ms`); `None` means no limit.
     pub retention_ms: Option<i64>,
-    /// `retention.bytes`; `None` is no bound.
+    /// The partition size above which old segments are deleted (`retention.bytes`); `None` means no limit.
     pub retention_bytes: Option<u64>,
-    /// `file.delete.delay.ms`
+    /// How long a segment's files stay on disk after retention deletes it (`file.delete.delay.ms`).
     pub file_delete_delay_ms: u64,
-    /// `segment.bytes`
+    /// The segment size at which the log rolls (`segment.bytes`).
     pub segment_bytes: u64,
-    /// `segment.index.bytes`
+    /// The index size at which the log rolls (`segment.index.bytes`).
     pub segment_index_bytes: u64,
-    /// `queue.hold.ms`
+    /// How long past `retention.ms` a record is kept if a queue's workers have not finished processing it
+    /// (`queue.hold.ms`).
     pub queue_hold_ms: i64,
-    /// `segment.ms`
+    /// The segment age at which the log rolls (`segment.ms`).
     pub segment_ms: u64,
-    /// `value.encoding`
+    /// The encoding in which HTTP readers receive values that were written without one (`value.encoding`).
     pub value_encoding: Encoding,
 }
 
 impl TopicConfig {
-    /// The defaults with these `overrides`.
+    /// Builds a topic's config by applying `overrides` to the defaults.
     ///
     /// # Errors
     /// As [`check`].

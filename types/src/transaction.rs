@@ -1,4 +1,4 @@
-//! The terms of transactions that logs, coordinators and clients share.
+//! The transaction ids and outcomes that logs, coordinators and clients share.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,42 +9,43 @@ use crate::id::PartitionIndex;
 use crate::producer_id::{NAMED_IDS, ProducerSequence, TRANSACTIONAL_IDS};
 use crate::time::Timestamp;
 
-/// The lower bits of a transactional producer id are random. The ten bits above them name its coordinator.
+/// The number of random low bits in a transactional producer id. The ten bits above them identify its coordinator.
 const RANDOM_BITS: u32 = 50;
 
 /// How a transaction ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Readers get all of its records.
+    /// Read-committed readers receive all of the transaction's records.
     Commit,
-    /// Readers get none.
+    /// Read-committed readers receive none of the transaction's records.
     Abort,
 }
 
-/// A producer id with an epoch. In a log, this names a transaction.
+/// A producer id and epoch. Together they identify a transaction's batches in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProducerEpoch {
     /// The producer id.
     pub id: i64,
-    /// The epoch.
+    /// The producer epoch. A higher epoch fences lower ones.
     pub epoch: i16,
 }
 
 impl ProducerEpoch {
-    /// The first epoch of a new producer of this partition of `__transaction_state`, which is below 1,024.
+    /// Creates a producer id at its first epoch. `coordinator` is a partition of `__transaction_state`, below 1,024.
     pub fn first(coordinator: PartitionIndex, random: u64) -> Self {
         let random = random.cast_signed() & ((1 << RANDOM_BITS) - 1);
         Self { id: TRANSACTIONAL_IDS | (i64::from(coordinator.get()) << RANDOM_BITS) | random, epoch: 0 }
     }
 
-    /// The partition of `__transaction_state` that has given out the id; `None` for any other id.
+    /// Returns the `__transaction_state` partition whose coordinator assigned this producer id; `None` if the id is not
+    /// transactional.
     pub fn coordinator(self) -> Option<PartitionIndex> {
         let id = Some(self.id).filter(|id| (TRANSACTIONAL_IDS..NAMED_IDS).contains(id))?;
         u32::try_from((id - TRANSACTIONAL_IDS) >> RANDOM_BITS).ok().map(PartitionIndex::new)
     }
 
-    /// The stamp of a batch whose first record has this sequence.
+    /// The producer id, epoch and sequence for a batch whose first record has `sequence`.
     pub const fn with_sequence(self, sequence: i32) -> ProducerSequence {
         ProducerSequence { id: self.id, epoch: self.epoch, sequence }
     }
@@ -56,16 +57,16 @@ impl From<ProducerSequence> for ProducerEpoch {
     }
 }
 
-/// Names one transaction for clients. Its text has 32 hexadecimal digits: 16 of the producer id, 4 of the epoch, and 12
-/// of the time. The highest bit of the epoch is `is_single_request`.
+/// The id by which clients refer to one transaction. Its text has 32 hexadecimal digits: 16 of the producer id, 4 of
+/// the epoch, and 12 of the time. The highest bit of the epoch is `is_single_request`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TransactionId {
-    /// When it has begun, by the clock of its coordinator.
+    /// When the transaction started, by its coordinator's clock.
     pub begun_at: Timestamp,
-    /// The producer of its batches.
+    /// The producer id and epoch in the transaction's batches.
     pub producer: ProducerEpoch,
-    /// Whether one request begins, writes and commits it. The outcome is then not remembered under this id, so the
-    /// transactions of Kafka's clients have this flag too.
+    /// Whether a single request starts, writes and commits the transaction. The flag means that the outcome is not
+    /// stored under this id, so it is also set for the transactions of Kafka's clients.
     pub is_single_request: bool,
 }
 
@@ -76,9 +77,9 @@ impl fmt::Display for TransactionId {
     }
 }
 
-/// A text is not a [`TransactionId`].
+/// The error for a string that cannot be parsed as a [`TransactionId`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the id of a transaction has 32 hexadecimal digits, as its begin has returned them")]
+#[error("a transaction id must be the 32 hexadecimal digits that were returned when the transaction started")]
 pub struct InvalidTransactionId;
 
 impl FromStr for TransactionId {
@@ -100,7 +101,7 @@ impl FromStr for TransactionId {
 mod tests {
     use super::*;
 
-    /// Clients keep these texts, and logs these ids.
+    /// The formats must stay stable, because clients store the strings and logs store the ids.
     #[test]
     fn ids_keep_their_form() {
         let producer = ProducerEpoch { epoch: 7, ..ProducerEpoch::first(PartitionIndex::new(49), u64::MAX) };

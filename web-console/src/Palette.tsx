@@ -1,4 +1,4 @@
-// Ctrl-K: finds topics, groups and actions.
+// The command palette (Ctrl-K), which finds topics, groups and actions.
 
 import { Modal, Text, TextInput, useMantineColorScheme } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -48,7 +48,7 @@ export function Palette({ onClose }: { onClose: () => void }) {
     [t('Show open transactions'), () => navigate({ to: '/transactions' })],
     [t('Show nodes and health'), () => navigate({ to: '/cluster' })],
     [t("Change the cluster's configs"), () => navigate({ to: '/cluster/configs' })],
-    [t('Manage users and rights'), () => navigate({ to: '/access' })],
+    [t('Manage users and permissions'), () => navigate({ to: '/access' })],
     [t('Switch between light and dark'), toggleColorScheme],
   );
   const topics = topicNames.data?.map((topic): Action => [topic, () => navigate({ to: '/topics/$topic', params: { topic } })]);

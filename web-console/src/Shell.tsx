@@ -1,4 +1,4 @@
-// The frame of all pages: navigation, the session, the state of the node, and the reader's preferences.
+// The layout that all pages share: navigation, the session, the node's status, and the user's preferences.
 
 import { ActionIcon, Alert, Button, Group, Kbd, NativeSelect, Popover, Stack, useMantineColorScheme } from '@mantine/core';
 import { useDisclosure, useHotkeys } from '@mantine/hooks';
@@ -54,11 +54,11 @@ export function Shell() {
       </header>
       <main tabIndex={-1}>
         {error && caller && !isProblem(error) && (
-          <Alert color="yellow" icon={<TriangleAlert />} title={t('The node does not answer')} mb="md">
-            {t('What you see is from {time}. The console keeps trying.', { time: time(dataUpdatedAt).slice(0, 19) })}
+          <Alert color="yellow" icon={<TriangleAlert />} title={t('The node is not responding')} mb="md">
+            {t('Showing data from {time}. The console keeps retrying.', { time: time(dataUpdatedAt).slice(0, 19) })}
           </Alert>
         )}
-        {/* Texts and times are made by plain functions, so the page is built anew when a preference changes. */}
+        {/* Texts and times are made by plain functions, so the page is remounted when a preference changes. */}
         {isIn && <Outlet key={language + zone} />}
         {data && !caller && <SignIn hasEnded={Boolean(data.hasEnded)} />}
         {!data && isProblem(error) && <NodeLeaseExpired />}
@@ -68,7 +68,7 @@ export function Shell() {
   );
 }
 
-/** A node without a majority answers few requests, but it still tells why. */
+/** A node without a majority serves few requests, but it still reports the reason. */
 function NodeLeaseExpired() {
   const cluster = useQuery(clusterQuery).data;
   return <Stack mb="md">{cluster && <Problems problems={clusterProblems(cluster)} />}</Stack>;
@@ -138,7 +138,7 @@ function PreferencesMenu() {
           <NativeSelect
             label={t('Colours')}
             value={colorScheme}
-            data={options({ auto: t('As the system'), light: t('Light'), dark: t('Dark') })}
+            data={options({ auto: t('System default'), light: t('Light'), dark: t('Dark') })}
             onChange={({ target }) => setColorScheme(target.value as typeof colorScheme)}
           />
           <NativeSelect

@@ -1,4 +1,4 @@
-// The client of the node that has served the page.
+// The API client for the node that served this page.
 
 import { QueryClient, queryOptions, useMutation, useQuery } from '@tanstack/react-query';
 import { ProblemError, Tidegate, TidegateError } from '../../sdk/typescript/src';

@@ -1,4 +1,4 @@
-// A node that needs credentials, with names and a record that only those with a right may see.
+// A node that requires credentials, with resource names and a record that only authorized users may see.
 
 import { expect, type Page } from '@playwright/test';
 import { Site } from './site';

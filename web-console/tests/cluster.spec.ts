@@ -32,7 +32,7 @@ test('a throttled move is seen running, and is cancelled', { tag: '@quick' }, as
   await field(page, 'Throttle').fill('1 KiB');
   await submit(page).click();
   await expect(replicas(page)).toHaveText(['1', '2: being removed', '3: being added']);
-  await expect(rows(page, 'Moves')).toContainText([/0 of 1 moved.*slow-0 1, 2 → 1, 3 waits for nodes: 3.*1 KiB\/s.*Running/]);
+  await expect(rows(page, 'Moves')).toContainText([/0 of 1 moved.*slow-0 1, 2 → 1, 3 waiting for nodes: 3.*1 KiB\/s.*Running/]);
   await button(page, /Cancel move/).click();
   await expect(replicas(page)).toHaveText(['1', '2']);
   await section(page, 'Cluster').click();
@@ -95,9 +95,9 @@ test('the replica of a killed node is out of sync until the node is back', async
   await nodes.shows('/v1/topics/walk', { partitions: [{ leader: 1 }] });
   await nodes.produce('walk', ['after']);
   await open(page, 'topics?q=walk');
-  await expect(rows(page, 'Topics')).toContainText(['Lacks a replica']);
+  await expect(rows(page, 'Topics')).toContainText(['Under-replicated']);
   await page.getByRole('banner').getByText('Node 3 is down').click();
-  await expect(page.getByRole('alert').first()).toContainText(/Node 3 is down.*a replica.*Next step: .*start it again/);
+  await expect(page.getByRole('alert').first()).toContainText(/Node 3 is down.*under-replicated.*Next step: .*restart it/);
   await expect(page.getByText('Node 3 went down.')).toBeVisible();
   await section(page, 'Cluster').click();
   await expect(cells(page, 'Nodes', 2)).toHaveText(['Online', 'Online', 'Down']);
@@ -168,7 +168,7 @@ test('the views of a damaged cluster fit and are accessible, and an unclean elec
     await check(page, 'dark');
     await page.emulateMedia({ colorScheme: 'light' });
     await page.setViewportSize(APPEARANCES.narrow.viewport);
-    await expect(page.locator('th', { hasText: /Share|Disk/ })).toHaveCount(0);
+    await expect(page.locator('th', { hasText: /% of size|Disk/ })).toHaveCount(0);
     await check(page, 'narrow');
     await page.setViewportSize(wide);
   }

@@ -1,4 +1,4 @@
-// `make bench WHAT=console`: prints the console's figures. It compares nothing; docs/BENCHMARKS.md has the goals.
+// `make bench WHAT=console`: prints the console's timings. It asserts no goals; docs/BENCHMARKS.md lists them.
 
 import type { Page } from '@playwright/test';
 import { button, expect, field, flight, rows, test } from './fixtures';
@@ -49,7 +49,7 @@ test('first paint', async ({ browser, site }) => {
 test('searches', async ({ page, open }) => {
   for (const query of ['', 'key=N0NE', 'text=nowhere', 'header=carrier:none', 'filter=value.dep_delay>9999']) {
     await open(`topics/flights?${query}`);
-    const status = page.getByRole('status').filter({ hasText: /complete|More follow|Paused|^100 of/ });
+    const status = page.getByRole('status').filter({ hasText: /complete|to load more|Paused|^100 of/ });
     await status.waitFor();
     console.log(
       `${query || 'newest'}: ${Math.round(await page.evaluate('performance.now()'))} ms from the navigation: ${await status.textContent()}`,

@@ -1,4 +1,4 @@
-// What concerns all pages: health, the keyboard, preferences, and how the pages look.
+// Tests that apply to all pages: health, keyboard shortcuts, preferences and appearance.
 
 import { execSync } from 'node:child_process';
 import { readdirSync, readFileSync, truncateSync } from 'node:fs';
@@ -79,7 +79,7 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
   truncateSync(join(site.data, 'damaged-1', '00000000000000000000.log'), 20);
   await site.start();
   await page.goto(`${site.url}/console/topics`);
-  await expect(rows(page, 'Topics')).toContainText(['Takes no writes']);
+  await expect(rows(page, 'Topics')).toContainText(['Not writable']);
   await section(page, 'A partition is offline').click();
   await page.getByRole('link', { name: 'Show all faults' }).click();
   await expect(page.getByRole('alert')).toHaveText([/A partition is offline.*damaged · Partition 1.*Next step: .*repair/]);
@@ -107,7 +107,9 @@ test('the commands on an empty overview write the first record', async ({ page }
 
 test('the overview names a stuck group, and keeps its time range', { tag: '@quick' }, async ({ page, open }) => {
   await open('');
-  await expect(page.getByRole('alert').filter({ hasText: 'fraud-check' })).toContainText(/Stuck: no commits.*Next step: Read the log/);
+  await expect(page.getByRole('alert').filter({ hasText: 'fraud-check' })).toContainText(
+    /Stuck: no commits.*Next step: Check the consumers/,
+  );
   await expect(rows(page, 'Groups that are furthest behind').first()).toContainText(/audit.*Stopped/);
   await page.getByText('5 min', { exact: true }).click();
   await expect(page).toHaveURL(/range=5$/);
@@ -116,8 +118,8 @@ test('the overview names a stuck group, and keeps its time range', { tag: '@quic
 test('the overview names one cause once', async ({ page, open }) => {
   const fault = (code: string) => ({ code, node_id: 1, detail: 'a detail', advice: 'an advice', since: 0 });
   const causes: [string[], RegExp][] = [
-    [['disk-full'], /^The disk of node 1 is full.*4 partitions lack a replica/],
-    [['node-lease-expired', 'no-controller', 'node-unresponsive'], /^This node reaches no majority.*Node 1: a detail/],
+    [['disk-full'], /^The disk of node 1 is full.*4 partitions are under-replicated/],
+    [['node-lease-expired', 'no-controller', 'node-unresponsive'], /^This node cannot reach a majority.*Node 1: a detail/],
   ];
   for (const [codes, text] of causes) {
     await page.route('**/v1/cluster', async (route) => {

@@ -80,7 +80,7 @@ test(
       ['back', '', '91-9'],
     ] as const) {
       await field(page, 'Move').selectOption(mode);
-      if (number) await field(page, /^(Offset|Group|Records; .*)$/).fill(number);
+      if (number) await field(page, /^(Offset|Group|Records \(.*)$/).fill(number);
       await expect(rows(page, 'Plan')).toHaveText([`minutes0100${plan}`]);
     }
     await commit(101);
@@ -88,7 +88,7 @@ test(
     await expect(page.getByRole('alert')).toContainText('offset-changed');
     await expect(rows(page, 'Plan')).toHaveText(['minutes010192-9']);
     await submit(page).click();
-    await expect(page.getByText('The offsets are reset.')).toBeVisible();
+    await expect(page.getByText('The offsets were reset.')).toBeVisible();
     expect(await committed()).toBe(92);
     await button(page, 'Undo').click();
     await expect.poll(committed).toBe(101);
@@ -97,14 +97,14 @@ test(
     await field(page, 'Topic').selectOption('minutes');
     await field(page, /To confirm/).fill('clock');
     await submit(page).click();
-    await expect(page.getByText('The offsets are deleted.')).toBeVisible();
+    await expect(page.getByText('The offsets were deleted.')).toBeVisible();
     await expect(page.getByRole('dialog')).toBeHidden();
     expect((await site.call('GET', '/v1/groups/clock/offsets')).offsets).toEqual([]);
 
     await button(page, 'Delete').click();
     await field(page, /To confirm/).fill('clock');
     await submit(page).click();
-    await expect(page.getByText('clock is deleted.')).toBeVisible();
+    await expect(page.getByText('clock was deleted.')).toBeVisible();
     await expect(site.call('GET', '/v1/groups/clock')).rejects.toThrow('group-not-found');
   },
 );

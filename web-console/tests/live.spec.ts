@@ -29,20 +29,20 @@ test('the tail pauses, resumes, skips, and goes on exactly after a kill', { tag:
   await page.keyboard.press('Escape');
   await expect(counts).toHaveText('12 received. 30 waiting.');
   await button(page, 'Skip to now').click();
-  await expect(counts).toHaveText('12 received. 30 passed over.');
+  await expect(counts).toHaveText('12 received. 30 skipped.');
 
   await site.stop();
   await expect(page.getByText('Reconnecting')).toBeVisible();
-  await expect(page.getByText('The console keeps trying.')).toBeVisible();
+  await expect(page.getByText('The console keeps retrying.')).toBeVisible();
   await site.start();
   await write(3);
-  await expect(counts).toHaveText('15 received. 30 passed over.');
-  await expect(page.getByText('The console keeps trying.')).toBeHidden();
+  await expect(counts).toHaveText('15 received. 30 skipped.');
+  await expect(page.getByText('The console keeps retrying.')).toBeHidden();
   const shown = (await rows(page, 'Records').allTextContents()).map((row) => Number(/"n":(\d+)/.exec(row)![1]));
   expect(shown.sort((a, b) => a - b)).toEqual([...Array(12).keys(), 42, 43, 44]);
 
   await write(5_000);
-  await expect(counts).toHaveText('5,015 received. 30 passed over. The list keeps the newest 1,000.');
+  await expect(counts).toHaveText('5,015 received. 30 skipped. The list keeps the newest 1,000.');
   await field(page, 'Contains text').fill('77');
   await page.keyboard.press('Enter');
   await expect(page.getByText('Waiting for new records.')).toBeVisible();

@@ -65,7 +65,7 @@ export class Nodes {
     return text && JSON.parse(text);
   }
 
-  /** Waits until the answer to a `GET` has these parts. */
+  /** Waits until the response to a `GET` has these parts. */
   shows(path: string, parts: Record<string, unknown>) {
     return expect(async () => expect(await this.call('GET', path)).toMatchObject(parts)).toPass({ intervals: [50], timeout: 45_000 });
   }

@@ -121,7 +121,7 @@ for (const [name, config] of Object.entries(CORS)) {
       const learnt = await attackFrom(page, origin, site);
       expect.soft(JSON.stringify(learnt), origin).not.toMatch(SECRETS);
       expect.soft(learnt.existing, origin).toBe(learnt.missing);
-      // The node itself refuses. An answer that only the browser hides still tells its status, its size and its time.
+      // The node itself refuses. A response that only the browser hides still tells its status, its size and its time.
       const served = site.answers.filter((it) => !/^(40[13] |\d+ OPTIONS |200 GET \/console\/)/.test(it));
       expect.soft(served, origin).toEqual([]);
       expect(site.answers.length).toBeGreaterThan(10);

@@ -51,7 +51,7 @@ test('a queue is created, its dead letters are chosen, and it is paused and dele
   await button(page, 'Delete').click();
   await page.getByRole('dialog').getByRole('textbox').fill('mail');
   await submit(page).click();
-  await expect(page.getByText('There are no queues that you may see.')).toBeVisible();
+  await expect(page.getByText('There are no queues that you are allowed to see.')).toBeVisible();
 });
 
 test('the views of queues fit and are accessible', async ({ browser }) => {

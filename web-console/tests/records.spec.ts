@@ -15,7 +15,7 @@ const shell = (command: string) =>
 /** Goes on until the search is complete. */
 async function expectFound(page: Page, count: number) {
   await expect(async () => {
-    if (await button(page, 'Go on').isVisible()) await button(page, 'Go on').click();
+    if (await button(page, 'Continue').isVisible()) await button(page, 'Continue').click();
     await expect(status(page)).toContainText('complete', { timeout: 500 });
   }).toPass({ intervals: [0] });
   await expect(status(page)).toContainText(new RegExp(`^${count.toLocaleString('en')} found`));
@@ -26,7 +26,7 @@ test('records are read from the end, the start, an offset, a time, and around a 
   await open('topics/flights');
   await expect(first).toContainText(JSON.stringify(flight(FLIGHT_COUNT - 1)).slice(0, 200));
   await expect(page.getByText(`100 of ${FLIGHT_COUNT.toLocaleString('en')} records`)).toBeVisible();
-  await expect(button(page, 'Go on')).toHaveCount(0);
+  await expect(button(page, 'Continue')).toHaveCount(0);
   await page.locator('.records').evaluate((list) => list.scrollTo(0, list.scrollHeight));
   await expect(page.getByText(/^200 of/)).toBeVisible();
   await page.getByText('Oldest').click();
@@ -37,11 +37,11 @@ test('records are read from the end, the start, an offset, a time, and around a 
   await button(page, 'Clear').click();
   await button(page, 'More').click();
   await field(page, 'Partition').selectOption('2');
-  await field(page, 'Begin at offset').fill('1234');
+  await field(page, 'Start at offset').fill('1234');
   await page.keyboard.press('Enter');
   await expect(first).toHaveText(/^21234\d{4}-/);
   await first.click();
-  await button(page, 'Records around it').click();
+  await button(page, 'Surrounding records').click();
   await expect(first).toHaveText(/^21229\d{4}-/);
   await expect(page.locator('[data-marked=true]')).toHaveText(/^21234/);
   await page.goBack();
@@ -82,12 +82,12 @@ test('text, header and expression select records, and the progress is honest', {
   // Slow enough to be stopped, and far below the limits for one record.
   const slow = 'value.all(a, value.all(b, a != "")) && value.none';
   await open(`topics/flights?filter=${encodeURIComponent(slow)}`);
-  await expect(status(page)).toContainText('The expression had no result for');
+  await expect(status(page)).toContainText('The expression could not be evaluated for');
   await button(page, 'Stop').click();
-  await expect(status(page)).toContainText('You have stopped the search.');
-  await expect(page.getByText('Nothing is found so far.')).toBeVisible();
+  await expect(status(page)).toContainText('You stopped the search.');
+  await expect(page.getByText('Nothing found so far.')).toBeVisible();
   const before = await status(page).textContent();
-  await button(page, 'Go on').click();
+  await button(page, 'Continue').click();
   await expect(status(page)).not.toContainText(before!.slice(0, 30));
 });
 
@@ -119,7 +119,7 @@ test('binary values are decoded on request', async ({ page, open, site }) => {
   await page.getByRole('tab', { name: 'MessagePack' }).click();
   await expect(page.getByRole('tabpanel')).toContainText('n: 18446744073709551615');
   await page.keyboard.press('j');
-  await expect(page.getByRole('tabpanel')).toContainText('does not have this format');
+  await expect(page.getByRole('tabpanel')).toContainText('is not in this format');
   await page.getByRole('tab', { name: 'CBOR' }).click();
   await expect(page.getByRole('tabpanel')).toContainText('n: 18446744073709551615');
 });
@@ -179,7 +179,7 @@ test('downloads and copied commands return the same records', async ({ page, ope
   expect((await download('CSV')).split('\r\n')).toHaveLength(FLIGHT_COUNT + 2);
 });
 
-test('a record is produced once, although the answer is lost', { tag: '@quick' }, async ({ page, open, site, expected }) => {
+test('a record is produced once, although the response is lost', { tag: '@quick' }, async ({ page, open, site, expected }) => {
   expected.push(/502/);
   await site.create('typed', 2);
   await open('topics/typed');
@@ -193,7 +193,7 @@ test('a record is produced once, although the answer is lost', { tag: '@quick' }
   await field(page, 'Value of header 1').fill('http://a');
   site.loseAnswer = /typed\/records/;
   await submit(page).click();
-  await expect(page.getByRole('alert')).toContainText('The node does not answer');
+  await expect(page.getByRole('alert')).toContainText('The node is not responding');
   await submit(page).click();
   await rows(page, 'Records').first().click();
   await button(page, 'Edit a copy').click();
@@ -240,7 +240,7 @@ test('a replay that is refused half way goes on with other options', { tag: '@qu
   await field(page, 'To the topic').fill('slim');
   await field(page, 'Keep the partition numbers').click();
   await submit(page).click();
-  await expect(page.getByText('1,000 written. The next try continues after them.')).toBeVisible();
+  await expect(page.getByText('1,000 written. A retry continues after those records.')).toBeVisible();
   await field(page, 'Keep the partition numbers').click();
   await submit(page).click();
   await expect(page.getByText('Replayed 1,200 records')).toBeVisible();

@@ -78,10 +78,10 @@ const CALLERS: Record<string, Caller> = {
     learns: [],
     reads: /^Sign in\s*Your session has ended/,
   },
-  'a user without rights': {
+  'a user without permissions': {
     enter: async (page, site) => startSession(page, site.url, await addUser(site, 'nobody')),
     learns: [],
-    reads: /You need the right "\w+" on the|that you may see|User:nobody.*This session/,
+    reads: /You need the "\w+" permission on the|that you are allowed to see|User:nobody.*This session/,
   },
   'a reader of one topic': {
     enter: async (page, site) => startSession(page, site.url, await addUser(site, 'reader', [TOPIC])),
@@ -106,7 +106,7 @@ for (const [name, { enter, learns, reads }] of Object.entries(CALLERS)) {
       await page.waitForLoadState('networkidle');
       await expect(page.locator('[aria-label=Loading], .mantine-Loader-root'), view).toHaveCount(0);
       if (reads) await expect(page.locator('main'), view).toHaveText(reads);
-      if (name === 'the administrator') await expect(page.getByText('A right is missing'), view).toHaveCount(0);
+      if (name === 'the administrator') await expect(page.getByText('Permission denied'), view).toHaveCount(0);
       // A name in the URL is the caller's own word. The node may repeat it.
       const secrets = (text: string) => (text.match(/secret-(record|\w+-\w)/g) ?? []).filter((it) => !view.includes(it));
       for (const secret of secrets(await page.content())) shown.add(secret);
@@ -122,10 +122,10 @@ test(
   { tag: '@quick' },
   async ({ page, open, guarded }) => {
     await Promise.all([addUser(guarded, 'ann', [TOPIC]), addUser(guarded, 'bob')]);
-    // The page of a queue has a parameter `state`, as the answer of an OpenID provider has.
+    // The page of a queue has a parameter `state`, as the response of an OpenID provider has.
     await open(`topics/${TOPIC}?state=dead&text=record`);
     await signIn(page, 'ann', 'not the password');
-    await expect(page.getByRole('alert')).toHaveText('The user or the password is wrong.');
+    await expect(page.getByRole('alert')).toHaveText('Incorrect user name or password.');
     await signIn(page, 'ann');
     await expect(rows(page, 'Records')).toContainText([RECORD]);
     await expect(page).toHaveURL(/text=record$/);
@@ -154,7 +154,7 @@ test('a token signs in, and scripts cannot read it afterwards', async ({ page, o
   await page.getByText('With a token').click();
   await field(page, 'Token').fill('tg_错');
   await page.keyboard.press('Enter');
-  await expect(page.getByRole('alert')).toHaveText('The token is wrong or has ended.');
+  await expect(page.getByRole('alert')).toHaveText('The token is invalid or has expired.');
   await field(page, 'Token').fill(` ${guarded.key} `);
   await page.keyboard.press('Enter');
   await expect(rows(page, 'Groups')).toHaveCount(2);
@@ -164,7 +164,7 @@ test('a token signs in, and scripts cannot read it afterwards', async ({ page, o
   expect(await page.evaluate(readable)).not.toMatch(/tg_|tidegate_session/);
 });
 
-test('a live tail ends with its right, and leads to the sign-in page with its session', async ({ page, open, guarded }) => {
+test('a live tail ends with its permission, and leads to the sign-in page with its session', async ({ page, open, guarded }) => {
   const session = await startSession(page, guarded.url, await addUser(guarded, 'carl', [TOPIC]));
   await open(`topics/${TOPIC}?view=live`);
   await expect(liveBadge(page)).toBeVisible();
@@ -177,15 +177,15 @@ test('a live tail ends with its right, and leads to the sign-in page with its se
 
   const describing = { ...reading('carl', TOPIC), operation: 'describe' };
   await guarded.call('PATCH', '/v1/security/acls', { add: [describing], remove: [reading('carl', TOPIC)] });
-  await expect(page.getByRole('alert')).toContainText(`You need the right "read" on the topic ${TOPIC}.`);
+  await expect(page.getByRole('alert')).toContainText(`You need the "read" permission on the topic ${TOPIC}.`);
   await expect(page.getByRole('status')).toHaveText('Ended');
 });
 
-test('a refused request is not repeated, and a refused change names its right', async ({ page, open, guarded, traffic }) => {
+test('a refused request is not retried, and a denied change names its permission', async ({ page, open, guarded, traffic }) => {
   await startSession(page, guarded.url, await addUser(guarded, 'dora', [TOPIC]));
   await page.clock.install();
   await open('cluster');
-  await expect(page.getByRole('alert')).toContainText('You need the right "describe" on the cluster.');
+  await expect(page.getByRole('alert')).toContainText('You need the "describe" permission on the cluster.');
   await page.waitForLoadState('networkidle');
   traffic.answers.length = 0;
   for (let polls = 0; polls < 3; polls++) await Promise.all([page.waitForResponse('**/whoami'), page.clock.fastForward(6_000)]);
@@ -193,7 +193,7 @@ test('a refused request is not repeated, and a refused change names its right', 
 
   await open(`topics/${TOPIC}?record=0:0&dialog=produce`);
   await submit(page).click();
-  await expect(page.getByRole('alert')).toContainText(`You need the right "write" on the topic ${TOPIC}.`);
+  await expect(page.getByRole('alert')).toContainText(`You need the "write" permission on the topic ${TOPIC}.`);
 });
 
 test('the page of access shows who guesses passwords', async ({ page, open, guarded }) => {
@@ -210,11 +210,11 @@ test('the page of access lists, checks and revokes', async ({ page, open, guarde
   await startSession(page, guarded.url, guarded.key);
   await open('access');
   await expect(rows(page, 'Users').filter({ hasText: 'User:erik' })).toContainText('Set');
-  await expect(rows(page, 'Shares').filter({ hasText: 'User:erik' })).toContainText('token_bytes');
+  await expect(rows(page, 'Resource usage').filter({ hasText: 'User:erik' })).toContainText('token_bytes');
   await page.getByRole('link', { name: 'ACLs' }).click();
   await expect(rows(page, 'ACLs').filter({ hasText: 'User:erik' })).toContainText(`allow readtopic ${TOPIC}`);
   await field(page, 'Principal').fill('User:erik');
-  for (const [topic, decision] of Object.entries({ [TOPIC]: /^Allowed/, [OTHER_TOPIC]: /^Refused/ })) {
+  for (const [topic, decision] of Object.entries({ [TOPIC]: /^Allowed/, [OTHER_TOPIC]: /^Denied/ })) {
     await field(page, 'Name').fill(topic);
     await button(page, 'Check').click();
     await expect(page.getByRole('status')).toHaveText(decision);
@@ -255,15 +255,15 @@ test('users, keys, tokens and ACLs are made, and the audit trail has that', { ta
 
   await page.getByRole('link', { name: 'ACLs' }).click();
   const dialog = page.getByRole('dialog');
-  await button(page, 'Grant a right').click();
+  await button(page, 'Grant a permission').click();
   await dialog.getByLabel('Principal').fill('shop');
   await field(page, 'Topic').fill('shop.*');
   await submit(page).click();
   await expect(dialog).toBeHidden();
   await write(key);
-  await button(page, 'Grant a right').click();
+  await button(page, 'Grant a permission').click();
   await dialog.getByLabel('Principal').fill('Group:eu');
-  await field(page, 'Right').selectOption('single');
+  await field(page, 'Permission').selectOption('single');
   await field(page, 'Effect').selectOption('deny');
   await dialog.getByLabel('Operation').selectOption('write');
   await dialog.getByLabel('Name').fill('*');
@@ -296,7 +296,7 @@ test('an OpenID provider signs in, and a node without passwords offers none', as
   const provider = await Provider.start();
   const site = await Site.open({ 'auth.required': 'true', ...provider.settings });
   await page.goto(`${site.url}/console/?state=forged&code=of-somebody-else`);
-  await expect(page.getByRole('alert')).toContainText('was not begun here');
+  await expect(page.getByRole('alert')).toContainText('was not started here');
   await expect(page.getByText('With a password')).toHaveCount(0);
   await expect(field(page, 'Token')).toBeVisible();
 
@@ -326,7 +326,7 @@ for (const [appearance, options] of Object.entries(APPEARANCES)) {
     test('the views of accounts fit and are accessible', async ({ page, open, guarded }) => {
       const views = [
         ['sign-in', undefined, 'topics', 'form'],
-        ['no-right', await addUser(guarded, `a.long.name.for.${appearance}@example.org`, [TOPIC]), 'cluster', '[role=alert]'],
+        ['no-permission', await addUser(guarded, `a.long.name.for.${appearance}@example.org`, [TOPIC]), 'cluster', '[role=alert]'],
         ['access', guarded.key, 'access', 'section:nth-of-type(3) tbody'],
         ['grant', undefined, 'access/acls?dialog=add', '[role=dialog]'],
         ['audit', undefined, 'access/audit', 'tbody'],

@@ -1,4 +1,4 @@
-// A node behind a proxy with a path prefix. The proxy can lose answers.
+// A node behind a proxy with a path prefix. The proxy can drop responses.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,7 +16,7 @@ export class Site {
   readonly data = mkdtempSync(join(tmpdir(), 'tidegate-console-'));
   /** The proxy's URL, with the prefix. */
   url = '';
-  /** The next request whose path matches is carried out, and its answer is replaced by a 502. */
+  /** The next request whose path matches is carried out, and its response is replaced by a 502. */
   loseAnswer?: RegExp;
   /** The administrator's key, if the node needs credentials. */
   key?: string;

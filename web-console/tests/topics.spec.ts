@@ -58,7 +58,7 @@ test('a topic is created, grown, cloned and deleted', { tag: '@quick' }, async (
   await expect(submit(page)).toBeDisabled();
   await field(page, /To confirm/).fill('life-copy');
   await submit(page).click();
-  await expect(page.getByText('life-copy is deleted.')).toBeVisible();
+  await expect(page.getByText('life-copy was deleted.')).toBeVisible();
   await open('topics/life-copy');
   await expect(page.getByRole('alert')).toContainText('topic-not-found');
 });
@@ -67,7 +67,7 @@ test('a topic says that it is being restored', async ({ page, open, site, expect
   expected.push(/503/);
   await site.call('PUT', '/v1/topics/half/restore', { topic_id: crypto.randomUUID(), partitions: 1 });
   await open('topics/half');
-  await expect(page.getByText('The topic is closed until its restore has finished.')).toBeVisible();
+  await expect(page.getByText('The topic cannot be read or written until its restore has finished.')).toBeVisible();
   await page.goto('about:blank');
   await site.call('DELETE', '/v1/topics/half');
 });
@@ -99,7 +99,7 @@ test('configs change only after their plan', { tag: '@quick' }, async ({ page, o
   await button(page, 'Reset durability to its default').click();
   await button(page, 'Review 2 changes').click();
   await expect(rows(page, 'Plan')).toHaveText([/retention.ms604800000 7 days172800000 2 days/, /durabilityreplicated fsync/]);
-  await expect(page.getByText('may delete records')).toBeVisible();
+  await expect(page.getByText('may cause existing records to be deleted')).toBeVisible();
   expect(await values()).toEqual(['604800000', 'topic']);
   await submit(page).click();
   await expect(button(page, 'Review 0 changes')).toBeVisible();
@@ -133,7 +133,7 @@ test('a trim deletes what its plan shows', async ({ page, open, site }) => {
   await site.produce('old', [{ value: 0 }]);
   await field(page, /To confirm/).fill('old');
   await submit(page).click();
-  await expect(page.getByText('5 records are deleted.')).toBeVisible();
+  await expect(page.getByText('5 records were deleted.')).toBeVisible();
   expect(await site.content('old')).toEqual(['{"value":0}']);
   await expect(rows(page, 'Records')).toHaveCount(1);
 });

@@ -38,7 +38,7 @@ test('a topic leads to its open transaction, and the abort frees its readers', {
   await expect(rows(page, 'Records')).toHaveText([/committed$/]);
   await expect(page.getByText('2 partitions · 4 offsets')).toBeVisible();
 
-  await page.getByRole('link', { name: 'Waits at offset 2 for transaction ledger-importer' }).click();
+  await page.getByRole('link', { name: 'Blocked at offset 2 by transaction ledger-importer' }).click();
   await expect(rows(page, 'Transactions')).toContainText([id]);
   await button(page, 'Abort').click();
   await submit(page).click();

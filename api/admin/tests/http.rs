@@ -1,4 +1,4 @@
-//! The HTTP API over real sockets, on a node that has not finished starting: what applies to all requests.
+//! Tests the behaviour common to all HTTP requests, over real sockets, on a node that has not finished starting.
 #![allow(clippy::unwrap_used, reason = "a failure here is a failed test")]
 
 mod node;
@@ -58,8 +58,8 @@ async fn json_ends_with_a_line_feed() {
     }
 }
 
-/// An unknown path and a wrong method are problems, and so is everything but health, metrics and documentation on a
-/// node that is starting.
+/// An unknown path or a wrong method returns a problem. While the node is starting, so does every route except health,
+/// metrics and documentation.
 #[tokio::test]
 async fn errors_are_problems() {
     let node = Node::start(ApiConfig::default()).await;
@@ -70,14 +70,14 @@ async fn errors_are_problems() {
     assert_eq!(node.call("TRACE", "/livez", "").await.problem().0, 405);
     assert_eq!(node.call("GET", "/docs/nothing.js", "").await.problem().0, 404);
     for (method, path) in operations() {
-        let answer = node.call(&method, &path, "content-type: application/json\r\ncontent-length: 0\r\n").await;
+        let response = node.call(&method, &path, "content-type: application/json\r\ncontent-length: 0\r\n").await;
         if ["/livez", "/metrics", "/openapi.json"].contains(&path.as_str()) {
-            assert_eq!(answer.status, 200, "{method} {path}");
+            assert_eq!(response.status, 200, "{method} {path}");
         } else {
             assert_eq!(
-                answer.problem().0 / 100,
-                if path.starts_with("/v1/limits") { answer.status / 100 } else { 5 },
-                "{method} {path}: {answer:?}"
+                response.problem().0 / 100,
+                if path.starts_with("/v1/limits") { response.status / 100 } else { 5 },
+                "{method} {path}: {response:?}"
             );
         }
     }
@@ -111,15 +111,15 @@ async fn preflights_are_answered_for_every_route() {
         let asked = format!(
             "origin: https://app.example\r\naccess-control-request-method: {method}\r\naccess-control-request-headers: Record-Header-Unit, content-type\r\n"
         );
-        let answer = open.call("OPTIONS", &path, &asked).await;
-        assert_eq!(answer.status, 204, "{method} {path}");
-        assert_eq!(answer.header("access-control-allow-origin"), Some("https://app.example"));
+        let response = open.call("OPTIONS", &path, &asked).await;
+        assert_eq!(response.status, 204, "{method} {path}");
+        assert_eq!(response.header("access-control-allow-origin"), Some("https://app.example"));
         assert!(
-            answer.header("access-control-allow-methods").unwrap().split(", ").any(|allowed| allowed == method),
+            response.header("access-control-allow-methods").unwrap().split(", ").any(|allowed| allowed == method),
             "{method}"
         );
-        assert!(answer.header("access-control-allow-headers").unwrap().contains("record-header-unit"));
-        assert_eq!(answer.header("access-control-max-age"), Some("7200"));
+        assert!(response.header("access-control-allow-headers").unwrap().contains("record-header-unit"));
+        assert_eq!(response.header("access-control-max-age"), Some("7200"));
         assert_eq!(shut.call("OPTIONS", &path, &asked).await.header("access-control-allow-origin"), None);
         let foreign = asked.replace("app.example", "evil.example");
         assert_eq!(open.call("OPTIONS", &path, &foreign).await.header("access-control-allow-origin"), None);
@@ -154,11 +154,11 @@ async fn other_origins_and_hosts_are_refused() {
 async fn every_response_has_common_headers() {
     let node = Node::start(ApiConfig::default()).await;
     for path in ["/livez", "/nowhere", "/docs/"] {
-        let answer = node.call("GET", path, "request-id: mine-1\r\n").await;
-        assert_eq!(answer.header("request-id"), Some("mine-1"));
-        assert_eq!(answer.header("x-content-type-options"), Some("nosniff"));
-        assert_eq!(answer.header("cross-origin-resource-policy"), Some("same-origin"));
-        assert_eq!(answer.header("referrer-policy"), Some("no-referrer"));
+        let response = node.call("GET", path, "request-id: mine-1\r\n").await;
+        assert_eq!(response.header("request-id"), Some("mine-1"));
+        assert_eq!(response.header("x-content-type-options"), Some("nosniff"));
+        assert_eq!(response.header("cross-origin-resource-policy"), Some("same-origin"));
+        assert_eq!(response.header("referrer-policy"), Some("no-referrer"));
     }
     let one = node.call("GET", "/livez", "").await;
     let two = node.call("GET", "/livez", "").await;
@@ -206,8 +206,8 @@ async fn the_documentation_is_self_contained() {
     let files: Vec<&str> = html.split(['"']).filter(|text| text.ends_with(".js") || text.ends_with(".css")).collect();
     assert!(files.len() >= 3, "{html}");
     for file in files {
-        let answer = node.call("GET", &format!("/docs/{}", file.trim_start_matches("./")), "").await;
-        assert!(answer.status == 200 && !answer.body.is_empty(), "{file}");
+        let response = node.call("GET", &format!("/docs/{}", file.trim_start_matches("./")), "").await;
+        assert!(response.status == 200 && !response.body.is_empty(), "{file}");
     }
     let initializer = node.call("GET", "/docs/page.js", "").await;
     assert!(String::from_utf8(initializer.body).unwrap().contains("'openapi.json'"));
@@ -244,21 +244,21 @@ async fn slow_heads_close_connections() {
     let request = b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n";
     for _ in 0..2 {
         kept.write_all(request).await.unwrap();
-        let mut answer = [0; 4096];
-        let length = kept.read(&mut answer).await.unwrap();
-        assert!(answer[..length].starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer[..length]));
+        let mut response = [0; 4096];
+        let length = kept.read(&mut response).await.unwrap();
+        assert!(response[..length].starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response[..length]));
         tokio::time::sleep(Duration::from_millis(400)).await; // Longer than the timeout of a head.
     }
 }
 
-/// The same holds for later heads on a connection.
+/// The header timeout also applies to later requests on a connection.
 #[tokio::test]
 async fn slow_later_heads_close_connections() {
     let node = Node::start(limits(|limits| limits.head_timeout_ms = 150)).await;
     let mut stream = node.connect().await;
     stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-    let mut answer = [0; 4096];
-    assert!(stream.read(&mut answer).await.unwrap() > 0);
+    let mut response = [0; 4096];
+    assert!(stream.read(&mut response).await.unwrap() > 0);
     stream.write_all(b"GET /livez HTTP/1.1\r\nho").await.unwrap();
     let mut rest = Vec::new();
     let _ = stream.read_to_end(&mut rest).await;
@@ -293,16 +293,16 @@ async fn unread_bodies_close_their_connections() {
         ("POST /livez", "transfer-encoding: chunked\r\n\r\n1\r\nx\r\n", 405),
         ("GET /livez", "content-length: 9\r\n\r\n", 200),
     ] {
-        let answer = node.ask(&format!("{line} HTTP/1.1\r\nhost: localhost\r\n{body}")).await;
-        assert_eq!((answer.status, answer.header("connection")), (status, Some("close")), "{line} {body}");
+        let response = node.ask(&format!("{line} HTTP/1.1\r\nhost: localhost\r\n{body}")).await;
+        assert_eq!((response.status, response.header("connection")), (status, Some("close")), "{line} {body}");
     }
     let mut stream = node.connect().await;
     for _ in 0..2 {
         stream.write_all(b"POST /nowhere HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n").await.unwrap();
-        let mut answer = [0; 4096];
-        let length = stream.read(&mut answer).await.unwrap();
-        let answer = String::from_utf8_lossy(&answer[..length]).to_lowercase();
-        assert!(answer.starts_with("http/1.1 404") && !answer.contains("connection: close"), "{answer}");
+        let mut response = [0; 4096];
+        let length = stream.read(&mut response).await.unwrap();
+        let response = String::from_utf8_lossy(&response[..length]).to_lowercase();
+        assert!(response.starts_with("http/1.1 404") && !response.contains("connection: close"), "{response}");
     }
 }
 
@@ -328,13 +328,13 @@ async fn http2_works_with_prior_knowledge() {
     let node = Node::start(ApiConfig::default()).await;
     drop(rustls::crypto::ring::default_provider().install_default()); // The library needs it even without TLS.
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
-    for answer in
+    for response in
         futures_util::future::join_all((0..20).map(|_| client.get(format!("http://{}/nowhere", node.address)).send()))
             .await
     {
-        let answer = answer.unwrap();
-        assert_eq!((answer.version(), answer.status().as_u16()), (reqwest::Version::HTTP_2, 404));
-        assert_eq!(answer.json::<Value>().await.unwrap()["code"], "route-not-found");
+        let response = response.unwrap();
+        assert_eq!((response.version(), response.status().as_u16()), (reqwest::Version::HTTP_2, 404));
+        assert_eq!(response.json::<Value>().await.unwrap()["code"], "route-not-found");
     }
 }
 
@@ -344,8 +344,8 @@ async fn connections_have_a_limit() {
     let node = Node::start(limits(|limits| limits.connections = 1)).await;
     let mut first = node.connect().await;
     first.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-    let mut answer = [0; 4096];
-    assert!(first.read(&mut answer).await.unwrap() > 0);
+    let mut response = [0; 4096];
+    assert!(first.read(&mut response).await.unwrap() > 0);
     let mut second = node.connect().await;
     let refused = Answer::read(&mut second).await;
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
@@ -355,9 +355,9 @@ async fn connections_have_a_limit() {
     loop {
         let mut third = node.connect().await;
         third.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await.unwrap();
-        let mut answer = Vec::new();
-        let _ = third.read_to_end(&mut answer).await;
-        if answer.starts_with(b"HTTP/1.1 200") {
+        let mut response = Vec::new();
+        let _ = third.read_to_end(&mut response).await;
+        if response.starts_with(b"HTTP/1.1 200") {
             break; // The node needs some time to notice the end of the first one.
         }
     }
@@ -387,9 +387,9 @@ async fn a_shutdown_completes_requests() {
     assert!(TcpStream::connect(node.address).await.is_err());
     assert!(!node.served.is_finished());
     leave.send(()).unwrap();
-    let answer = Answer::read(&mut busy).await;
-    assert_eq!((answer.status, answer.header("connection")), (200, Some("close")));
-    assert_eq!(answer.body, b"tidegate_test 1\n");
+    let response = Answer::read(&mut busy).await;
+    assert_eq!((response.status, response.header("connection")), (200, Some("close")));
+    assert_eq!(response.body, b"tidegate_test 1\n");
     node.served.await.unwrap();
 }
 

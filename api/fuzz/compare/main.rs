@@ -1,4 +1,4 @@
-//! Reads the body of a produce request many times: `compare scanner|serde FILE COUNT`. Prints µs for each body.
+//! Benchmarks parsing the body of a produce request: `compare scanner|serde FILE COUNT`. Prints µs per body.
 #![allow(dead_code, unused_imports, reason = "only a part of the included files is used")]
 
 extern crate self as tidegate_cluster;

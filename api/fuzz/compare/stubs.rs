@@ -1,4 +1,4 @@
-//! What the included files import from the rest of the node. The measured code calls none of it.
+//! Stubs for the items that the included files import from the rest of the node. The measured code calls none of them.
 
 pub mod request {
     #[derive(PartialEq)]

@@ -1,4 +1,5 @@
-//! The same reader with `serde_json`. It borrows strings and values, and collects no list of records.
+//! A parser for produce requests built on `serde_json`, as a baseline for the JSON scanner. It borrows strings and
+//! values, and collects no list of records.
 //!
 //! It has no JSON pointers in its errors, no lenient mode, and does not decode base64. The measured bodies need none.
 
@@ -38,7 +39,7 @@ struct Record<'a> {
     partition: Option<u32>,
 }
 
-/// A record that has been passed on. It has no size, so a list of them allocates nothing.
+/// A placeholder for a record that was already processed. It is zero-sized, so a list of them allocates nothing.
 struct Pushed;
 
 impl<'de> Deserialize<'de> for Pushed {
@@ -56,7 +57,7 @@ struct Envelope {
     records: Vec<Pushed>,
 }
 
-/// `RawValue` has no limit on nesting. This cheap test spares most values an exact one.
+/// A cheap nesting check that lets most values skip the exact check. `RawValue` itself has no limit on nesting.
 fn is_shallow(json: &str) -> bool {
     let count = |bracket| memchr::memchr_iter(bracket, json.as_bytes()).count();
     json.len() <= 2 * DEPTH_MAX || count(b'[') + count(b'{') <= DEPTH_MAX

@@ -1,4 +1,4 @@
-//! The settings of the listener.
+//! The settings of the Kafka listener.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,24 +15,24 @@ use crate::wire::{Body, Request, WireError};
 /// Decodes a request that the connection does not handle itself. The future returns the body of the response.
 pub type Dispatch = for<'c> fn(&'c Context, &Request) -> Result<BoxFuture<'c, Result<Body, WireError>>, WireError>;
 
-/// What the listener needs of its node.
+/// The settings and node services that the Kafka listener needs.
 #[derive(Debug)]
 pub struct KafkaConfig {
     /// The handlers of all requests but Produce, Fetch and the login.
     pub dispatch: Dispatch,
-    /// The gateway of a client without a credential, on a node that needs none.
+    /// The handle through which requests run if the node requires no credentials and the client has not logged in.
     pub gateway: Gateway,
     /// Whether a client has to log in, or have a certificate.
     pub requires_credentials: bool,
     /// The identity providers whose tokens are accepted.
     pub issuers: Option<Arc<Issuers>>,
-    /// `None` for plain connections.
+    /// The listener's TLS settings; `None` for plaintext connections.
     pub tls: Option<Tls>,
-    /// The node's address for HTTP. The log names it when a client has mistaken the port.
+    /// The node's HTTP address. It is logged when a client sends HTTP to the Kafka port.
     pub http_address: String,
-    /// The limit on connections, which the listener for HTTP shares.
+    /// The limit on open connections, shared with the HTTP listener.
     pub connections: Limit,
-    /// `body_bytes` limits a frame, unless it is a produce.
+    /// The node's limits. `body_bytes` limits the size of every Kafka request except `Produce`.
     pub limits: Limits,
     /// How long requests may take to finish when the node stops.
     pub drain_timeout: Duration,

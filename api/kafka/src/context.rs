@@ -1,4 +1,4 @@
-//! What a handler knows of its request and its connection.
+//! The information about a request and its connection that is passed to each handler.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,17 +16,18 @@ use crate::share_session::ShareSession;
 #[derive(Debug)]
 pub struct Connection {
     pub client: Client,
-    /// Rises with each connection that this process accepts.
+    /// A sequence number that increases with each connection that this process accepts.
     pub number: u64,
     pub accepted_at: Instant,
     /// Why a handler wants the connection closed.
     pub(crate) closing: OnceLock<String>,
-    /// Requests are handled one after the other, so the lock is never contended.
+    /// The connection's share session (KIP-932), if any. The lock is never contended, because requests run one at a
+    /// time.
     pub share_session: Mutex<Option<ShareSession>>,
 }
 
 impl Connection {
-    /// Closes the connection in place of the next response.
+    /// Closes the connection instead of sending the next response.
     pub fn close(&self, reason: &str) {
         self.closing.get_or_init(|| reason.to_owned());
     }
@@ -34,7 +35,7 @@ impl Connection {
 
 #[derive(Debug, Clone)]
 pub struct Context {
-    /// The gateway of the caller.
+    /// The handle through which handlers run operations with the caller's permissions.
     pub gateway: Gateway,
     pub version: i16,
     pub(crate) correlation_id: i32,
@@ -43,7 +44,7 @@ pub struct Context {
 }
 
 impl Context {
-    /// Makes a change, and records it in the audit topic unless it has failed without effects.
+    /// Runs an administrative change and records it in the audit topic, unless it failed without changing anything.
     pub async fn audited<T, F: Future<Output = Result<T, Error>>>(
         &self,
         operation: &'static str,
@@ -67,7 +68,7 @@ impl Context {
         result
     }
 
-    /// Records that a credential was refused, or a right was missing.
+    /// Records in the audit topic that a credential was rejected or a permission was missing.
     pub(crate) fn audit_refusal(&self, operation: &str, error: &Error) {
         let event = Event { operation, path: "", body: None, error: Some(error) };
         self.describe(event, |call| self.gateway.audit(AuditKind::Refusal, call));

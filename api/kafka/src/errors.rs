@@ -1,5 +1,5 @@
-//! Kafka's codes for the errors of the gateway. A handler maps those itself that have a special code in its request.
-//! Each error that may pass gets a code after which clients try again.
+//! Maps gateway errors to Kafka error codes. Each transient error maps to a code that clients retry. If a request has a
+//! special code for an error, its handler does that mapping.
 
 use std::fmt::Display;
 
@@ -9,15 +9,16 @@ use tidegate_cluster::{Error, MemberError};
 use tidegate_model::security::{AccessError, ResourceType};
 use tidegate_types::ErrorCode as Own;
 
-/// A message can repeat a name from the request, and must fit a string of the protocol.
+/// Maximum size of an error message, which can echo a name from the request and must fit into a protocol string.
 const MESSAGE_BYTES_MAX: usize = 1_000;
 
-/// The code for an operation on a topic, a partition or the cluster.
+/// Returns Kafka's error code for a failed operation on a topic, a partition or the cluster.
 pub fn code(error: &Error) -> i16 {
     translate(error).code()
 }
 
-/// The code for a call of a coordinator. After an error of its partition, the client looks for the coordinator again.
+/// Returns Kafka's error code for a failed coordinator request. An error in the partition that stores the coordinator's
+/// state maps to a code that makes the client rediscover the coordinator.
 pub fn coordinator_code(error: &Error) -> i16 {
     let translated = match translate(error) {
         Kafka::NotLeaderOrFollower | Kafka::KafkaStorageError => Kafka::NotCoordinator,
@@ -27,7 +28,7 @@ pub fn coordinator_code(error: &Error) -> i16 {
     translated.code()
 }
 
-/// Counts the code of a partition in the response to `api`, if it is an error.
+/// Counts a partition's error code in the metrics for `api`. Success is not counted.
 pub(crate) fn count_for_partition(api: &'static str, code: i16) {
     if let Some(error) = Kafka::try_from_code(code) {
         metrics::counter!("tidegate_kafka_partition_errors_total", "api" => api, "error" => format!("{error:?}"))
@@ -60,7 +61,7 @@ fn translate(error: &Error) -> Kafka {
     }
 
     match error.code() {
-        // The credential has ended meanwhile. The next request closes the connection, and the client logs in again.
+        // The credential is no longer valid. The next request closes the connection, and the client logs in again.
         Own::Unauthenticated => Kafka::RequestTimedOut,
         Own::Forbidden => Kafka::ClusterAuthorizationFailed,
         Own::TopicNotFound | Own::PartitionNotFound => Kafka::UnknownTopicOrPartition,
@@ -120,7 +121,8 @@ mod tests {
 
     use super::*;
 
-    /// A token can expire while its produce waits. A missing right on the cluster would end an idempotent producer.
+    /// A token can expire while its produce waits. A cluster authorization error would be fatal to an idempotent
+    /// producer.
     #[test]
     fn an_ended_credential_is_no_final_error() {
         let expired = Error::Access(CredentialFault::Expired.into());

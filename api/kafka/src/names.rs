@@ -1,4 +1,4 @@
-//! The names in requests about offsets and transactions. An error is Kafka's code.
+//! Parses the names in offset and transaction requests. Errors are returned as Kafka error codes.
 
 use indexmap::{IndexMap, IndexSet};
 use kafka_protocol::ResponseError as Kafka;
@@ -17,7 +17,7 @@ pub fn group(name: &str) -> Result<GroupId, i16> {
     GroupId::new(name).map_err(|_| Kafka::InvalidGroupId.code())
 }
 
-/// An empty text counts as none.
+/// Treats an empty string as absent.
 pub fn optional(text: Option<&str>) -> Option<String> {
     text.filter(|text| !text.is_empty()).map(str::to_owned)
 }
@@ -34,7 +34,7 @@ pub fn producer(name: &str, id: i64, epoch: i16, keeps_epoch: bool) -> Result<Ka
     Ok(KafkaProducer { name: transactional_id(name)?, producer: ProducerEpoch { id, epoch }, keeps_epoch })
 }
 
-/// Partitions by topic, each once, in the order of the request.
+/// The partitions that a request lists, grouped by topic, without duplicates and in request order.
 #[derive(Debug, Default)]
 pub struct Partitions(pub IndexMap<wire::TopicName, IndexSet<i32>>);
 
@@ -54,7 +54,7 @@ impl Partitions {
         self.0.iter().flat_map(|(name, indexes)| indexes.iter().map(move |index| partition(name, *index)))
     }
 
-    /// The topics of a response.
+    /// Builds the per-topic entries of a response.
     pub fn respond<P, T>(
         &self,
         partition: impl Fn(&str, i32) -> P,

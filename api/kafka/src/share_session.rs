@@ -1,6 +1,7 @@
 //! The share session of a connection: the partitions that its consumer fetches, and the records that it holds.
 //!
-//! Kafka's clients acknowledge by offsets, so the session keeps their receipts, as ranges.
+//! Kafka's clients acknowledge by offsets, but the underlying queue requires the receipt that it issued with each
+//! delivery. The session therefore maps offset ranges to receipts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,9 +15,10 @@ use tidegate_types::Offset;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// The memory of a partition, and of a range of records.
+/// The memory charged for each partition in a share session, and for each range of acquired records.
 const ENTRY_BYTES: usize = 192;
-/// With more ranges, those whose leases have ended are forgotten.
+/// When a session tracks more ranges of acquired records than this, it drops the ranges whose leases (acquisition
+/// locks) have expired.
 const RANGES_KEPT: usize = 1_000;
 
 /// A partition as a request names it.
@@ -30,18 +32,19 @@ pub struct PartitionKey {
 pub struct ShareSession {
     pub queue: Arc<QueueDefinition>,
     pub member: StrBytes,
-    /// That of the next request.
+    /// The share session epoch expected in the next request.
     pub epoch: i32,
     pub partitions: BTreeSet<PartitionKey>,
     held: BTreeMap<PartitionKey, RangeMap<i64, AcquiredRange>>,
     memory: Option<Permit>,
 }
 
-/// Consecutive records under one lease.
+/// Consecutive records that the consumer acquired under one lease (Kafka's acquisition lock).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct AcquiredRange {
     source: SourceIndex,
-    /// From the offsets that the client has to those of the source. They differ after a redrive.
+    /// The difference between the records' stored offsets and the offsets that the client sees. It is nonzero for
+    /// redelivered dead letters, which are read from the dead-letter topic but shown at their original offsets.
     shift: i64,
     lease: u64,
     until: Instant,
@@ -53,14 +56,14 @@ impl ShareSession {
         Self { queue, member, epoch: 0, partitions: BTreeSet::new(), held: BTreeMap::new(), memory: None }
     }
 
-    /// Notes a record that the client holds up to a time.
+    /// Records that the share consumer has acquired the record at `offset`, and when its acquisition lock expires.
     pub fn hold(&mut self, at: PartitionKey, offset: i64, Receipt { address, lease }: Receipt, until: Instant) {
         let hold = AcquiredRange { source: address.source, shift: address.offset.to_i64() - offset, lease, until };
         self.held.entry(at).or_default().insert(offset..offset + 1, hold);
     }
 
-    /// Forgets the records at some offsets, and returns each with its receipt. As in Kafka, a record is no longer held
-    /// when its lease has run out.
+    /// Removes the acquired records at `offsets` from the session, and returns each offset with the receipt needed to
+    /// acknowledge it. As in Kafka, a record whose lease has expired no longer counts as acquired.
     pub fn take(&mut self, at: PartitionKey, offsets: Range<i64>) -> Vec<(i64, Receipt)> {
         let Some(held) = self.held.get_mut(&at).filter(|_| !offsets.is_empty()) else { return Vec::new() };
         let mut taken = Vec::new();
@@ -81,13 +84,13 @@ impl ShareSession {
         taken
     }
 
-    /// Forgets all records, and returns their receipts.
+    /// Removes all acquired records from the session, and returns the receipts needed to acknowledge them.
     pub fn take_all(&mut self) -> Vec<Receipt> {
         let partitions = Vec::from_iter(self.held.keys().copied());
         partitions.into_iter().flat_map(|at| self.take(at, 0..i64::MAX)).map(|(_, receipt)| receipt).collect()
     }
 
-    /// Counts the session in its caller's share.
+    /// Charges the session's memory to the caller's per-user limit.
     ///
     /// # Errors
     /// [`Error::Overloaded`].

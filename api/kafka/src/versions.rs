@@ -1,4 +1,4 @@
-//! ApiVersions.
+//! Handles `ApiVersions`, which tells clients the supported request versions and features.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -6,7 +6,8 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 
 use crate::wire::APIS;
 
-/// Clients choose their protocols for groups (KIP-848, KIP-932) and transactions (KIP-890) by these levels.
+/// The feature levels that `ApiVersions` advertises. Clients use them to choose their protocols for groups (KIP-848,
+/// KIP-932) and transactions (KIP-890).
 const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("share.version", 1), ("transaction.version", 2)];
 
 pub(crate) fn api_versions() -> ApiVersionsResponse {
@@ -26,7 +27,7 @@ pub(crate) fn api_versions() -> ApiVersionsResponse {
         .with_finalized_features_epoch(1)
 }
 
-/// The answer to a version of ApiVersions that the node does not know. It is sent as version 0.
+/// The response to an unsupported version of `ApiVersions`. It is encoded as version 0.
 pub(crate) fn for_newer_client() -> ApiVersionsResponse {
     let mut own = offered();
     own.retain(|api| api.api_key == ApiKey::ApiVersions as i16);

@@ -1,4 +1,4 @@
-//! Accepts TCP connections, limits their number, and ends them at a shutdown. It knows no protocol.
+//! Accepts TCP connections, limits their number, and closes them on shutdown, independently of the protocol.
 //!
 //! ```text
 //!   shutdown ─ linger ─ Finishing: idle connections close ─ drain timeout ─ Aborting: all others close
@@ -21,31 +21,32 @@ use tokio::sync::{Notify, watch};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// Connections that the system accepts before the node does. If the queue is full, the system resets connections, and
-/// their clients cannot know whether a request was processed. The system may allow less (`net.core.somaxconn`).
+/// Length of the kernel's accept queue. If the queue is full, the kernel resets connections, and their clients cannot
+/// know whether a request was processed. The kernel may impose a lower limit (`net.core.somaxconn`).
 const BACKLOG: u32 = 4_096;
-/// After this time without a byte, the system checks whether the client's machine still answers, …
+/// Idle time before the first TCP keep-alive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
-/// … repeats the check at this interval, …
+/// Interval between TCP keep-alive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// … and closes the connection after this many checks without an answer: two minutes after the last byte.
+/// Unanswered keep-alive probes after which the connection is closed, two minutes after its last byte.
 const KEEPALIVE_PROBES: u32 = 4;
 /// How long to wait before the next accept if the process has no file handle left and no connection ends.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
-/// So many connections beyond the limit wait for their first bytes, each for so long. Further ones are closed at once.
+/// The maximum number of connections over the connection limit that are kept open to receive an error response. Further
+/// connections are closed immediately.
 const REFUSING_MAX: usize = 32;
 const REFUSAL_WAIT: Duration = Duration::from_secs(1);
 const REFUSAL_READ_BYTES: usize = 16 << 10;
 
-/// Chooses the answer to a connection beyond the limit by its first bytes.
+/// Chooses the response to a connection that exceeds the connection limit, based on the first bytes that it sends.
 pub type Refusal = fn(&[u8]) -> &'static [u8];
 
-/// Binds an address with a long queue for new connections.
+/// Binds a TCP listener with a large accept backlog.
 ///
 /// # Errors
-/// Errors of the system: the name has no address, the port is in use, …
+/// Operating system errors, for example if the host name does not resolve or the port is in use.
 pub async fn listen(host: &str, port: u16) -> io::Result<TcpListener> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     for address in tokio::net::lookup_host((host, port)).await? {
         match listen_at(address) {
             Ok(listener) => return Ok(listener),
@@ -66,9 +67,9 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
 /// Limits of a listener.
 #[derive(Debug)]
 pub struct ListenerConfig {
-    /// Connections at a time. Several listeners can share it.
+    /// The limit on concurrent connections. Several listeners can share it.
     pub connections: Limit,
-    /// `None` closes a connection beyond the limit at once.
+    /// The response to connections over the limit. With `None`, they are closed immediately.
     pub refusal: Option<Refusal>,
     /// Counts the open connections.
     pub open: Gauge,
@@ -76,11 +77,11 @@ pub struct ListenerConfig {
     pub refused: Counter,
     /// How long idle connections stay open after a shutdown has begun.
     pub linger: Duration,
-    /// How long connections may take to finish after that.
+    /// How long connections may take to finish after `linger` has elapsed.
     pub drain_timeout: Duration,
 }
 
-/// How far a shutdown has come.
+/// The stage that a shutdown has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ShutdownStage {
     Serving,
@@ -90,8 +91,8 @@ pub enum ShutdownStage {
     Aborting,
 }
 
-/// One connection's place within the limits. The connection counts as open until all clones are dropped, so whatever
-/// keeps the socket open must hold one.
+/// One connection's slot in the connection limit. The connection counts as open until all clones are dropped, so
+/// whatever keeps the socket open must hold a clone.
 #[derive(Debug, Clone)]
 pub struct ConnectionGuard {
     _slot: Arc<Slot>,
@@ -166,7 +167,7 @@ pub async fn run<F: Future<Output = ()> + Send + 'static>(
     if tokio::time::timeout(config.drain_timeout, tracker.wait()).await.is_ok() {
         return;
     }
-    tracing::warn!(connections = tracker.len(), "cut off: their requests did not end in time");
+    tracing::warn!(connections = tracker.len(), "cut off connections with unfinished requests");
     stage.send_replace(ShutdownStage::Aborting);
     tracker.wait().await;
 }
@@ -190,11 +191,11 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
         match accepted {
             Ok((stream, _)) => self.begin(stream),
             Err(error) if is_of_one_connection(&error) => {
-                tracing::debug!(%error, "a connection was gone before it was taken")
+                tracing::debug!(%error, "a connection closed before it was accepted")
             }
             Err(error) => {
                 // No handles or no memory: the next accept would fail at once.
-                tracing::warn!(%error, "cannot take connections");
+                tracing::warn!(%error, "cannot accept connections");
                 let _ = tokio::time::timeout(EXHAUSTED_PAUSE, self.ended.notified()).await;
             }
         }
@@ -208,8 +209,8 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
             }
             return;
         };
-        // Responses are small, and clients wait for them. If the socket refuses an option, its first read fails as
-        // well.
+        // Disable Nagle's algorithm, because responses are small and clients wait for them. Errors can be ignored: if
+        // the socket rejects an option, its first read fails as well.
         let _ = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new()
             .with_time(KEEPALIVE_IDLE)
@@ -236,7 +237,7 @@ fn is_of_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// Writes as much of the refusal as the socket takes at once.
+/// Sends the error response to a connection over the limit, dropping whatever the socket cannot accept immediately.
 async fn refuse(mut stream: TcpStream, refusal: Refusal, _permit: Permit) {
     let mut first = Vec::with_capacity(REFUSAL_READ_BYTES);
     let _ = tokio::time::timeout(REFUSAL_WAIT, stream.read_buf(&mut first)).await;

@@ -1,4 +1,4 @@
-//! Verifies credentials. Each protocol finds them in its own messages.
+//! Verifies tokens, passwords and certificates. Each protocol extracts these credentials from its own messages.
 
 use tidegate_cluster::{Error, Gateway, Principal};
 use tidegate_model::security::{CredentialFault, Identity, Method, TokenSecret};
@@ -10,9 +10,10 @@ use crate::jwt::{Issuers, JwtError};
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "a credential must not reach a log")]
 pub enum Credential<'a> {
-    /// A token of the cluster, or a JWT.
+    /// A token issued by the cluster, or a JWT.
     Token(&'a str),
-    /// A user and a password. A token of the cluster may stand for the password, or for a user without a password.
+    /// A user name and a password. A cluster token may be sent as the password, or as the user name if the password is
+    /// empty.
     Password { user: &'a str, password: &'a str },
     /// The subject of the client's verified certificate.
     Certificate(&'a str),
@@ -39,10 +40,11 @@ impl From<CredentialFault> for AuthError {
     }
 }
 
-/// Verifies a credential, and returns the gateway of its caller. `node` is the trusted gateway.
+/// Verifies a credential, and returns a gateway that acts with its user's permissions. `node` is the node's own
+/// gateway, which skips permission checks.
 ///
 /// # Errors
-/// The credential is wrong or has ended, the client has sent too many wrong passwords, or no check is possible now.
+/// The credential is wrong or no longer valid, the client sent too many wrong passwords, or no check is possible now.
 pub async fn authenticate(
     node: &Gateway,
     issuers: Option<&Issuers>,
@@ -55,7 +57,7 @@ pub async fn authenticate(
             None => verify_jwt(issuers, text).await?,
         },
         Credential::Password { user, password } => {
-            // Some tools have a field for only one of the two.
+            // Some tools have only a user field or only a password field.
             match TokenSecret::parse(if password.is_empty() { user } else { password }) {
                 Some(secret) => node.verify_token(&secret).await?,
                 None => node.verify_password(user, password, client.address).await?,

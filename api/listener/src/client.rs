@@ -1,4 +1,4 @@
-//! The other end of a connection.
+//! Describes a connection's client: its address, its certificate and its last verified credential.
 
 use std::io;
 use std::net::IpAddr;
@@ -11,34 +11,35 @@ use tidegate_types::Timestamp;
 
 use crate::stream::Stream;
 
-/// How long a connection repeats a credential without another verification. Expiry and revocation are checked for each
-/// request anyway.
+/// How long a connection can reuse a credential without verifying it again. Expiry and revocation are still checked for
+/// each request.
 const REUSE_TIME: Duration = Duration::from_secs(5);
 
-/// What a connection says about its client.
+/// The client at the other end of a connection.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// The connection's address, or the one that a trusted proxy has named for one request.
+    /// The client's IP address: the socket's peer address, or the address that a trusted proxy forwarded with a
+    /// request.
     pub address: IpAddr,
     pub is_tls: bool,
-    /// The subject of its verified certificate.
+    /// The subject of the client's verified certificate.
     pub subject: Option<String>,
-    /// The end of that certificate. A connection can last longer.
+    /// When the client's certificate expires. A connection can outlive it.
     pub certificate_end: Option<Timestamp>,
     last: Arc<Mutex<Option<LastCredential>>>,
 }
 
-/// What is equal for equal credentials, and only for those.
+/// A cache key that is equal exactly when the credentials are equal.
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "a credential must not reach a log")]
 pub struct CredentialKey<'a> {
-    /// The protocol's number for the kind of credential.
+    /// Distinguishes kinds of credentials, such as tokens and passwords. Each protocol chooses its own numbers.
     pub kind: u8,
     /// The credential as the client has sent it.
     pub bytes: &'a [u8],
 }
 
-/// The last credential that was verified, and the gateway of its caller.
+/// The connection's last verified credential, cached with the gateway that acts for its user.
 struct LastCredential {
     kind: u8,
     credential: Vec<u8>,
@@ -63,13 +64,14 @@ impl Client {
         Ok(Self { address, is_tls: stream.is_tls(), subject, certificate_end, last: Arc::default() })
     }
 
-    /// A client of the proxy that has this connection.
+    /// The client at `address`, whose request a proxy forwarded over this connection.
     pub fn forwarded_for(&self, address: IpAddr) -> Self {
         Self { address, ..self.clone() }
     }
 
-    /// The gateway for this credential, if it was the last one and came from the same address. A proxy sends the
-    /// credentials of many clients on one connection, so the comparison reads all bytes.
+    /// Returns the cached gateway if `key` is the last verified credential and came from the same address. The
+    /// comparison always reads all bytes to avoid a timing leak, because a proxy sends many clients' credentials on one
+    /// connection.
     #[inline]
     pub fn recall(&self, key: CredentialKey<'_>, now: Instant) -> Option<Gateway> {
         let last = self.last.lock();

@@ -1,4 +1,4 @@
-//! What the listeners of all protocols share: connections, TLS and the verification of credentials.
+//! Connection handling, TLS and credential verification, shared by the listeners of all protocols.
 //!
 //! This crate serves no protocol. Each module uses only those below it.
 //!

@@ -1,4 +1,4 @@
-//! Finds the addresses of a host.
+//! Resolves host names, with a limit on concurrent lookups.
 //!
 //! The system's resolver blocks a thread, and cannot be cancelled. If a name server does not answer, a timeout around
 //! the call leaves that thread behind. So a lookup keeps its permit until the resolver returns.
@@ -14,10 +14,10 @@ use tokio::time::Instant;
 /// How long a lookup waits for a permit.
 const LOOKUP_WAIT: Duration = Duration::from_secs(10);
 
-/// The addresses of `host:port`. An IP address needs none of the `lookups`.
+/// Resolves `host:port`. An IP address needs no permit from `lookups`.
 ///
 /// # Errors
-/// The resolver's, or too many lookups are running.
+/// The resolver fails, or too many lookups are running.
 pub async fn lookup(address: &str, lookups: &Limit) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);

@@ -1,18 +1,18 @@
-//! Warnings about refused certificates, origins and host names. Browsers and TLS libraries hide the reason from their
-//! users, so the log has it. Anybody can cause these refusals, so their lines are limited.
+//! Logs warnings about rejected certificates, origins and host names, because browsers and TLS libraries hide the
+//! reason from their users. The warnings are rate-limited, because anyone can trigger them.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A line is not repeated within this time.
+/// The window for rate limiting. An identical warning is logged only once within this time.
 const PERIOD: Duration = Duration::from_mins(10);
-/// The lines of one log in any [`PERIOD`].
+/// Maximum number of lines that one `RefusalLog` writes in any [`PERIOD`].
 const LINES_MAX: usize = 20;
-/// A longer line is cut.
+/// The length at which a logged warning is cut off.
 const LINE_CHARS_MAX: usize = 500;
 
-/// The lines about one kind of refusal. A flood of one kind does not hide the others.
+/// A rate-limited log for one kind of refusal, so that a flood of one kind does not hide the others.
 #[derive(Debug, Default)]
 pub struct RefusalLog(Mutex<Vec<LoggedLine>>);
 
@@ -23,14 +23,15 @@ struct LoggedLine {
 }
 
 impl RefusalLog {
-    /// Logs a warning, unless it was logged lately or too many others were. Text of a client in `line` must be escaped.
+    /// Logs a warning, unless the same line, or `LINES_MAX` lines in total, were logged within the last `PERIOD`.
+    /// Client-supplied text in `line` must be escaped.
     pub fn warn(&self, line: &str) {
         if let Some(line) = self.admit(line, Instant::now()) {
             tracing::warn!("{line}");
         }
     }
 
-    /// Returns the text to write, if any.
+    /// Applies the rate limit to a warning. Returns the text to log, or `None` if the warning is suppressed.
     fn admit(&self, line: &str, now: Instant) -> Option<String> {
         let line: String = line.chars().take(LINE_CHARS_MAX).collect();
         let mut recent = self.0.lock();

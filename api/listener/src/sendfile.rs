@@ -18,10 +18,10 @@ use tidegate_model::tasks::Running;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// How long a part that was found in the page cache is expected to stay there.
+/// How long a file range that was found in the page cache is assumed to stay there without another check.
 const FRESH: Duration = Duration::from_millis(200);
 
-/// Sends the files of one connection.
+/// Sends file ranges over one connection with `sendfile`.
 #[derive(Debug)]
 pub struct FileSender {
     /// When the current range was last known to be in the page cache.
@@ -29,12 +29,12 @@ pub struct FileSender {
     /// Reads the current range into the page cache.
     loading: Option<Running<io::Result<()>>>,
     counter: fn() -> Counter,
-    /// Looked up when the connection sends its first file.
+    /// The metric that counts sent bytes. It is looked up when the connection sends its first file.
     sent_bytes: Option<Counter>,
 }
 
 impl FileSender {
-    /// `counter` counts the bytes that are sent.
+    /// Creates a sender. `counter` returns the metric that counts the sent bytes.
     pub fn new(counter: fn() -> Counter) -> Self {
         Self { counter, cached_at: None, loading: None, sent_bytes: None }
     }
@@ -47,7 +47,7 @@ impl FileSender {
         range: &FileRange,
     ) -> Poll<io::Result<usize>> {
         let Some(file) = range.handle() else {
-            return Poll::Ready(Err(io::Error::other("the system has no such file")));
+            return Poll::Ready(Err(io::Error::other("cannot use sendfile: the file has no OS handle")));
         };
         let length = usize::try_from(range.bytes()).unwrap_or(usize::MAX);
         loop {

@@ -1,4 +1,4 @@
-//! The bytes of a connection, with or without TLS.
+//! A connection's byte stream, with or without TLS.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use crate::tls::{self, Tls};
 #[derive(Debug)]
 pub enum Stream {
     Plain(TcpStream),
-    /// Boxed, so that plain connections do not have its size.
+    /// A TLS connection. It is boxed so that plaintext connections use less memory.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
@@ -35,7 +35,7 @@ impl Stream {
         matches!(self, Self::Tls(_))
     }
 
-    /// The subject and the end of the certificate that the other side has proved in the handshake.
+    /// The subject and the expiry time of the certificate that the peer presented in the handshake.
     pub(crate) fn subject(&self) -> Option<(String, Timestamp)> {
         let Self::Tls(stream) = self else { return None };
         tls::subject_of(stream.get_ref().1.peer_certificates()?.first()?)

@@ -1,4 +1,4 @@
-//! What a request and its response add to their audit event. No event contains a secret.
+//! Collects the parts of a request and its response that go into an audit event. Secrets are never included.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,12 +9,12 @@ use tidegate_types::{ErrorCode, json_pointer};
 
 use crate::error::ApiError;
 
-/// The largest body of an audited request, and of one that needs a right on the cluster. Parsed JSON takes up to 100
-/// times its size.
+/// The body size limits for audited requests: the general limit, and the limit for requests that need a cluster
+/// permission. They are low because parsed JSON takes up to 100 times the size of its text.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const OPERATOR_BODY_BYTES_MAX: usize = 2 << 20;
 
-/// In the extensions of an audited request: the place for its JSON body.
+/// A request extension that stores the JSON body of an audited request.
 #[derive(Debug, Clone)]
 pub(crate) struct AuditedBody {
     kept: Arc<OnceLock<Value>>,
@@ -30,20 +30,20 @@ impl AuditedBody {
     }
 
     /// # Errors
-    /// 413 `body-too-large` for a body that its event could not hold.
+    /// 413 `body-too-large` if the body is too large for an audit event.
     pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ApiError> {
         if bytes <= self.bytes_max {
             return Ok(());
         }
-        let detail = format!("the body of this request has at most {} bytes", self.bytes_max);
+        let detail = format!("this request's body must not exceed {} bytes", self.bytes_max);
         Err(ApiError::new(ErrorCode::BodyTooLarge, detail).with("limit", self.bytes_max))
     }
 
-    /// Keeps a body that was read successfully, without its password, the path of its endpoint, and the fields at the
-    /// `ignored` pointers.
+    /// Stores a successfully parsed body for the audit event. The password, the path of a push URL, and the fields at
+    /// the `ignored` JSON pointers are removed.
     ///
     /// # Errors
-    /// 400 `malformed-body` if an ignored field has a number or a depth that no event can hold.
+    /// 400 `malformed-body` if an ignored field has a number too large, or nesting too deep, for an audit event.
     pub(crate) fn keep(&self, json: &[u8], ignored: &[String]) -> Result<(), ApiError> {
         let unreadable = |_| {
             ApiError::malformed_body("the body cannot be recorded in the audit topic; send it without unknown fields")
@@ -61,21 +61,21 @@ impl AuditedBody {
         Ok(())
     }
 
-    /// The body, once it is kept.
+    /// The stored body; `None` until `keep` has succeeded.
     pub(crate) fn get(&self) -> Option<&Value> {
         self.kept.get()
     }
 }
 
-/// In the extensions of a response: the request needs no event.
+/// A response extension: the request changed nothing, so it needs no audit event.
 #[derive(Debug, Clone, Copy)]
 pub struct NothingChanged;
 
-/// In the extensions of a response: the token that the request has made.
+/// A response extension with the id of the token that the request created.
 #[derive(Debug, Clone, Copy)]
 pub struct CreatedToken(pub TokenId);
 
-/// Whether an error refuses a caller for its credential, its rights or its origin.
+/// Whether the error denies access because of the caller's credential, permissions or origin.
 pub(crate) fn is_refusal(error: &ApiError) -> bool {
     matches!(error.code(), ErrorCode::Unauthenticated | ErrorCode::Forbidden | ErrorCode::OriginNotAllowed)
 }

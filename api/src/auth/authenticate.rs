@@ -1,4 +1,4 @@
-//! Decodes the credentials of HTTP, has them verified, and makes the problem of a refusal.
+//! Authenticates HTTP requests: decodes the credential, has it verified, and turns a failure into an error response.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -13,10 +13,10 @@ use super::credential::{HttpCredential, user_and_password};
 use crate::error::ApiError;
 use crate::state::ApiState;
 
-/// Verifies a credential, and returns the gateway of its caller.
+/// Verifies a credential. Returns a `Gateway`, the handle for all node operations, with the caller's permissions.
 ///
 /// # Errors
-/// 401 `unauthenticated`; 429 `quota-exceeded` after wrong passwords; 503 if it cannot be verified now.
+/// 401 `unauthenticated`; 429 `quota-exceeded` after wrong passwords; 503 if verification is temporarily unavailable.
 pub(crate) async fn authenticate(
     state: &ApiState,
     client: &Client,
@@ -40,10 +40,11 @@ pub(crate) async fn authenticate(
     verified.map_err(problem)
 }
 
-/// Uses a ticket for `path`, and returns the gateway of the caller that has made it.
+/// Authenticates a request for `path` by its ticket, a short-lived credential in the URL. Returns a `Gateway` with the
+/// permissions of the user who created the ticket.
 ///
 /// # Errors
-/// 401 `unauthenticated`, also for a token in the place of a ticket; the errors of the metadata quorum.
+/// 401 `unauthenticated`, also if a token is passed instead of a ticket; errors from the metadata quorum.
 pub(crate) async fn redeem(state: &ApiState, client: &Client, ticket: &str, path: &str) -> Result<Gateway, ApiError> {
     let node = state.node()?;
     let secret = TokenSecret::parse(ticket).ok_or(CredentialFault::Invalid)?;
@@ -69,7 +70,7 @@ fn problem(error: AuthError) -> ApiError {
         AuthError::Jwt(JwtError::Expired) => CredentialFault::Expired.into(),
         AuthError::Jwt(JwtError::Unavailable) => ApiError::new(
             ErrorCode::IssuerUnavailable,
-            "the token's issuer does not answer, or too many tokens wait for their check",
+            "the token's issuer is not responding, or too many tokens await verification; retry later",
         ),
     }
 }

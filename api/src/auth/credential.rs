@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use tidegate_listener::client::CredentialKey;
 use tidegate_model::security::CredentialFault;
 
-/// The subprotocol that carries a token begins with this.
+/// The prefix of the WebSocket subprotocol that carries a token.
 const BEARER_PROTOCOL: &str = "bearer.";
 const TICKET_PARAMETER: &str = "ticket=";
 
@@ -20,17 +20,17 @@ pub enum HttpCredential<'r> {
     Bearer(&'r str),
     /// A user and a password, as base64.
     Basic(&'r str),
-    /// A token or a JWT in the cookie.
+    /// A token or a JWT in the authentication cookie.
     Cookie(&'r str),
     /// The subject of a verified certificate.
     Certificate(&'r str),
 }
 
 impl<'r> HttpCredential<'r> {
-    /// The first of `Authorization`, the subprotocol, the cookie and the certificate that a request has.
+    /// Returns the request's credential. The order of precedence is `Authorization`, subprotocol, cookie, certificate.
     ///
     /// # Errors
-    /// There is none, or `Authorization` cannot be read.
+    /// The request has no credential, or `Authorization` is malformed.
     pub fn of(headers: &'r HeaderMap, cookie_name: &str, subject: Option<&'r str>) -> Result<Self, CredentialFault> {
         let mut values = headers.get_all(AUTHORIZATION).iter();
         if let Some(value) = values.next() {
@@ -50,7 +50,7 @@ impl<'r> HttpCredential<'r> {
         found.or(subject.map(Self::Certificate)).ok_or(CredentialFault::Missing)
     }
 
-    /// Whether a browser adds it to the requests of any page by itself.
+    /// Whether a browser attaches this kind of credential automatically, whichever page makes the request.
     pub(crate) const fn is_ambient(self) -> bool {
         !matches!(self, Self::Bearer(_))
     }
@@ -71,13 +71,13 @@ pub fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     std::str::from_utf8(value).ok().filter(|value| !value.is_empty())
 }
 
-/// The user and the password of `Basic` (RFC 7617).
+/// Decodes the user name and password of HTTP Basic authentication (RFC 7617).
 pub(super) fn user_and_password(encoded: &str) -> Option<(String, String)> {
     let text = String::from_utf8(STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok()?).ok()?;
     text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
 }
 
-/// Removes the parameter `ticket` from a request, and returns its value. So no handler and no log sees it.
+/// Removes the query parameter `ticket` and returns its value, so that no handler or log sees the ticket.
 pub(crate) fn take_ticket(request: &mut Request) -> Option<String> {
     let uri = request.uri();
     let query = request.uri().query()?;
@@ -90,7 +90,7 @@ pub(crate) fn take_ticket(request: &mut Request) -> Option<String> {
     Some(ticket)
 }
 
-/// Whether the query has a parameter in which other APIs take tokens.
+/// Whether the query has a parameter that other APIs use to pass tokens.
 pub(crate) fn has_token_parameter(uri: &Uri) -> bool {
     let mut names = uri.query().unwrap_or_default().split('&').filter_map(|pair| Some(pair.split_once('=')?.0));
     names.any(|name| matches!(name, "token" | "access_token" | "api_key" | "apikey" | "jwt"))
@@ -110,7 +110,7 @@ mod tests {
             .unwrap()
     }
 
-    /// An explicit credential wins over those that a browser adds, and a wrong one is not replaced by them.
+    /// An explicit credential takes precedence over credentials that a browser adds, even if it is invalid.
     #[test]
     fn credentials_have_an_order() {
         let cookie = ("cookie", "as=0; a=1; s=c");
@@ -129,7 +129,7 @@ mod tests {
         assert!(HttpCredential::of(&HeaderMap::new(), "s", None) == Err(CredentialFault::Missing));
     }
 
-    /// Only the ticket leaves the query.
+    /// Only the ticket is removed from the query.
     #[test]
     fn tickets_are_taken() {
         for (uri, ticket, rest) in [

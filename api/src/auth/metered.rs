@@ -1,4 +1,5 @@
-//! Counts bodies in the caller's quotas. A stream has no request that could be refused, so it is slowed down.
+//! Charges request and response bodies to the caller's quotas. A stream that exceeds its quota is throttled, because
+//! there is no further request that could be rejected.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -13,10 +14,11 @@ use tokio::time::{Sleep, sleep};
 
 use super::revocation::PermissionsWatch;
 
-/// A request body of at most this size is counted by its stated length, which is cheaper than watching it.
+/// A request body up to this size is charged to the quota by its declared length, which is cheaper than counting it as
+/// it arrives.
 const SMALL_BYTES_MAX: u64 = 16 << 10;
 
-/// The pause of a stream that has exceeded a rate.
+/// The delay that throttles a stream after it has exceeded a quota.
 #[derive(Debug, Default)]
 pub(crate) struct Pause(Option<Pin<Box<Sleep>>>);
 
@@ -34,7 +36,8 @@ impl Pause {
     }
 }
 
-/// Counts the body of a request as it arrives. One that is larger than `bytes_max` can only be read as a stream.
+/// Charges a request body to the caller's byte quota. A body of unknown length, or larger than `bytes_max`, is treated
+/// as a stream, which is slowed down when it exceeds the quota.
 pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFlight, bytes_max: u64) {
     match body.size_hint().exact().filter(|bytes| *bytes <= bytes_max) {
         Some(_) if !in_flight.is_limited(Direction::In) => {}
@@ -48,7 +51,8 @@ pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFli
     }
 }
 
-/// Counts the body of a response. A stream stays in flight until it ends.
+/// Charges a response body to the caller's byte quota. A streaming response counts as a request in flight until it
+/// ends.
 pub(crate) fn count_response(body: &mut Body, caller: Gateway, in_flight: InFlight) {
     match body.size_hint().exact() {
         Some(bytes) if in_flight.is_limited(Direction::Out) => _ = caller.charge(Direction::Out, bytes),
@@ -79,7 +83,7 @@ impl Metered {
         Self { body, caller, direction, is_stream: true, pause, permissions, _in_flight: InFlight::default() }
     }
 
-    /// Waits until the caller's credential has ended.
+    /// Waits until the caller's credential expires or is revoked.
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<Error> {
         let is_due = self.permissions.is_due(&self.caller, context);
         is_due.then(|| self.caller.check_credential().err()).flatten().map_or(Poll::Pending, Poll::Ready)
@@ -104,7 +108,8 @@ impl HttpBody for Metered {
             Poll::Pending if self.direction == Direction::In => {
                 Some(Err(axum::Error::new(ready!(self.poll_end(context)))))
             }
-            // A response watches the credential itself, and ends with its own error frame. Only its pause has to end.
+            // A streaming response watches the credential itself and sends its own error frame, so only the throttling
+            // delay has to be cut short here.
             Poll::Pending if self.pause.0.is_none() => return Poll::Pending,
             Poll::Pending => {
                 ready!(self.poll_end(context));

@@ -1,12 +1,12 @@
-//! Finds out who sends a request. What that caller may do is decided by [`tidegate_model::security`].
+//! Identifies the caller of a request. Authorization decisions are made by [`tidegate_model::security`].
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`credential`] | the credential in a request |
-//! | [`authenticate`] | verifying it |
-//! | [`rules`] | the right that each route needs |
-//! | [`revocation`] | when a stream checks the rights again |
-//! | [`metered`] | bodies that count in quotas |
+//! | [`authenticate`] | verifying the credential |
+//! | [`rules`] | the permission that each route needs |
+//! | [`revocation`] | when a stream rechecks permissions |
+//! | [`metered`] | charging bodies to quotas |
 //! | [`audit`] | events for the audit topic |
 
 pub mod audit;

@@ -1,4 +1,4 @@
-//! Tells a stream or a socket when to check its caller's rights again.
+//! Tells a stream or a WebSocket when to recheck its caller's permissions.
 
 use std::task::Context;
 
@@ -7,31 +7,31 @@ use futures_util::future::BoxFuture;
 use tidegate_cluster::Gateway;
 use tidegate_model::security::Revision;
 
-/// Watches the rights of one caller.
+/// Watches one caller's permissions for changes.
 #[derive(Default)]
 pub(crate) struct PermissionsWatch {
     checked: Option<Checked>,
 }
 
-/// The rights at the last check, and the wait for their change.
+/// The revision of the permissions at the last check, and a future that completes when they change.
 struct Checked {
     revision: Revision,
     changed: BoxFuture<'static, ()>,
 }
 
 impl PermissionsWatch {
-    /// Whether the rights have to be checked now: at the first call, and after each possible change. The task is woken
-    /// for the next one.
+    /// Whether the permissions must be checked now: on the first call, and whenever they may have changed. The task is
+    /// woken on the next change.
     pub(crate) fn is_due(&mut self, caller: &Gateway, context: &mut Context<'_>) -> bool {
-        // The wake-up comes after the change. The comparison makes sure that no record of a later produce is sent in
-        // between.
+        // The wake-up arrives some time after the change. Comparing revisions ensures that no record produced after the
+        // change is sent in the meantime.
         let is_current = |Checked { revision, changed }: &mut Checked| {
             caller.has_revision(revision) && changed.poll_unpin(context).is_pending()
         };
         if caller.is_trusted() || self.checked.as_mut().is_some_and(is_current) {
             return false;
         }
-        // The next wait begins before the check, so no change falls between the two.
+        // Start watching before the check, so that no change is missed between the two.
         let (revision, changed) = caller.until_permissions_change();
         self.checked = Some(Checked { revision, changed: Box::pin(changed) });
         context.waker().wake_by_ref();

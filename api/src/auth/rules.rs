@@ -1,7 +1,7 @@
-//! The right that each route needs. It is checked before the body is read.
+//! Defines the permission that each route requires, which is checked before the request body is read.
 //!
-//! The gateway checks the rights again, and those on the topics that a body names. A route without a rule is only for
-//! administrators.
+//! The gateway checks the permission again, and also checks the topics named in the body. A route without a rule is
+//! restricted to administrators.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -15,18 +15,18 @@ use utoipa::openapi::OpenApi;
 
 use crate::operation_list::{Endpoint, endpoints};
 
-/// What a request needs.
+/// The authorization that a request requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// No credential.
+    /// The route needs no credential.
     Public,
     /// The handler decides whether it needs a credential.
     Optional,
     /// Any valid credential. The response has only what the caller may see.
     Authenticated,
-    /// The right on the resource in the path, or else on those in the body.
+    /// The caller needs this permission on the resource named in the path or, if there is none, in the body.
     Permission(Operation, ResourceType),
-    /// `alter` on the cluster, and no scope.
+    /// `alter` on the cluster, with a credential that is not restricted by a scope.
     Administrator,
 }
 
@@ -44,7 +44,7 @@ const fn cluster(operation: Operation) -> Need {
 
 const CHANGE: Option<AuditKind> = Some(AuditKind::Change);
 
-/// Operations by what they need and by the kind of their audit events.
+/// Operation ids, grouped by required authorization and by kind of audit event.
 const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (Need::Public, None, "getLiveness getOpenApi getSignInMethods"),
     (Need::Optional, None, "getReadiness openSocket"),
@@ -107,7 +107,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     ),
 ];
 
-/// Routes that are not in the OpenAPI document, and have no data of the cluster.
+/// Routes that are not in the OpenAPI document and expose no cluster data.
 const PUBLIC_PAGES: [&str; 10] = [
     "/",
     "/asyncapi.json",
@@ -122,7 +122,7 @@ const PUBLIC_PAGES: [&str; 10] = [
 ];
 
 impl Need {
-    /// What the operation with this id needs, and the kind of its audit events.
+    /// Returns an operation's required authorization and the kind of its audit events.
     pub fn of(operation_id: &str) -> Option<(Self, Option<AuditKind>)> {
         RULES
             .iter()
@@ -130,7 +130,7 @@ impl Need {
             .map(|(need, audit, _)| (*need, *audit))
     }
 
-    /// Its text in the OpenAPI document.
+    /// Describes the requirement for the OpenAPI document.
     pub fn text(self) -> String {
         match self {
             Self::Public => "public".to_owned(),
@@ -142,13 +142,13 @@ impl Need {
     }
 }
 
-/// The rule of one operation.
+/// The access rule of one operation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rule {
     pub(crate) need: Need,
     pub(crate) audit: Option<AuditKind>,
     pub(crate) kind: RequestKind,
-    /// The segment of the path that names the resource.
+    /// The index of the URL path segment that names the resource to authorize.
     segment: Option<usize>,
     scoped: Option<ScopeRule>,
 }
@@ -158,15 +158,17 @@ impl Rule {
         Self { need, audit: None, kind: RequestKind::Ordinary, segment: None, scoped: Some(ScopeRule::Open) }
     }
 
-    /// Whether it needs a right on the cluster.
+    /// Whether the operation requires a permission on the cluster.
     pub(crate) const fn is_for_operators(self) -> bool {
         matches!(self.need, Need::Administrator | Need::Permission(_, ResourceType::Cluster))
     }
 
+    /// Checks that the caller has the permission that this route requires.
+    ///
     /// # Errors
     /// [`Error::Access`].
     pub(crate) fn check(self, caller: &Gateway, path: &str) -> Result<(), Error> {
-        // The check for an administrator refuses any scope, and its error says more.
+        // The administrator check rejects every scoped credential itself, with a more specific error.
         if matches!(self.scoped, None | Some(ScopeRule::Refused)) && self.need != Need::Administrator {
             caller.require_scope_rule(|| self.scoped)?;
         }
@@ -181,8 +183,8 @@ impl Rule {
     }
 }
 
-/// The segment of a path with this index, without its percent-encoding; empty if the path is shorter. Each request
-/// needs it, and `str::split` is slow on short texts.
+/// Returns the percent-decoded path segment at `index`; empty if the path is shorter. This runs for every request, so
+/// it avoids `str::split`, which is slow on short strings.
 fn decoded_segment(path: &str, index: usize) -> Cow<'_, str> {
     let mut segments = path.as_bytes().split(|byte| *byte == b'/');
     let start: usize = segments.by_ref().take(index).map(|segment| segment.len() + 1).sum();
@@ -191,7 +193,7 @@ fn decoded_segment(path: &str, index: usize) -> Cow<'_, str> {
     if text.bytes().any(|byte| byte == b'%') { percent_decode_str(text).decode_utf8_lossy() } else { text.into() }
 }
 
-/// The rules by path template, then by method.
+/// The access rules of all routes, keyed by path template and then by HTTP method.
 #[derive(Debug)]
 pub(crate) struct Rules(HashMap<String, Vec<(&'static str, Rule)>>);
 
@@ -216,7 +218,7 @@ impl Rules {
         Self(rules)
     }
 
-    /// The rule of a request. `template` is the path of its route, if it has one.
+    /// Looks up a request's access rule. `template` is the path pattern of the matched route, if any.
     pub(crate) fn of(&self, method: &Method, template: Option<&str>, path: &str) -> Rule {
         let Some(template) = template else {
             return Rule::plain(if path == "*" { Need::Public } else { Need::Authenticated });
@@ -224,7 +226,7 @@ impl Rules {
         let method = if method == Method::HEAD { "GET" } else { method.as_str() };
         match self.0.get(template).map(|rules| rules.iter().find(|(known, _)| *known == method)) {
             Some(Some((_, rule))) => *rule,
-            // Load balancers ask with OPTIONS. On other paths, the response to another method is 405.
+            // Load balancers check health with OPTIONS. On other paths, an unsupported method gets 405.
             Some(None) => {
                 Rule::plain(if matches!(template, "/livez" | "/readyz") { Need::Public } else { Need::Authenticated })
             }
@@ -252,7 +254,7 @@ mod tests {
         assert_eq!(operations, ruled);
     }
 
-    /// The checked name is the one that the handler gets.
+    /// The permission check sees the same percent-decoded resource name as the handler.
     #[test]
     fn segments_are_decoded() {
         assert_eq!(
@@ -261,7 +263,7 @@ mod tests {
         );
     }
 
-    /// A route that nobody has given a rule is closed.
+    /// A route without a rule is restricted to administrators.
     #[test]
     fn forgotten_routes_are_for_administrators() {
         let mut document = OpenApi::default();

@@ -4,28 +4,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The state of one connection.
 #[derive(Debug)]
 pub(super) struct Activity {
-    /// Counts reads and writes.
+    /// The number of socket reads and writes so far. The connection is idle if this stops changing.
     transfers: AtomicU64,
     phase: AtomicU8,
-    /// Whether the current request's body may pause for any time.
+    /// Whether the current request's body may pause indefinitely.
     is_idle_allowed: AtomicBool,
     idle_timeout: Duration,
 }
 
-/// Between requests, or before the first one.
+/// The connection phase between requests, and before the first request.
 pub(super) const IDLE: u8 = 0;
-/// A part of a request's head has arrived.
+/// The connection phase in which a request's headers have only partly arrived.
 pub(super) const IN_HEAD: u8 = 1;
-/// A request is being processed.
+/// The connection phase in which a request is being processed.
 pub(super) const BUSY: u8 = 2;
-/// The connection speaks another protocol than HTTP.
+/// The connection has been upgraded from HTTP to another protocol.
 pub(super) const UPGRADED: u8 = 3;
 
 impl Activity {
-    /// A new connection, which may be without traffic for `idle_timeout`.
+    /// Creates the state of a new connection, which times out after `idle_timeout` without traffic.
     pub(super) fn new(idle_timeout: Duration) -> Self {
         Self {
             transfers: AtomicU64::new(0),
@@ -35,7 +34,7 @@ impl Activity {
         }
     }
 
-    /// Counts a read or a write.
+    /// Records a socket read or write, so that the connection does not count as idle.
     pub(super) fn count(&self) {
         self.transfers.fetch_add(1, Ordering::Relaxed);
     }
@@ -62,7 +61,8 @@ impl Activity {
     }
 }
 
-/// The connection that a request came on, among the extensions of each request with a body that takes the router.
+/// A request extension that refers to the request's connection. It is set on every request that has a body and goes
+/// through the router.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestConnection(pub(super) Arc<Activity>);
 
@@ -75,7 +75,7 @@ impl RequestConnection {
     }
 }
 
-/// While this guard exists, the connection may be idle.
+/// A guard that suspends the connection's idle timeout until it is dropped.
 #[derive(Debug)]
 pub(crate) struct IdleAllowed(RequestConnection);
 

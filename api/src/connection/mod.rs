@@ -1,17 +1,17 @@
-//! HTTP connections: HTTP/1.1 or HTTP/2, with or without TLS, from the first byte to the end.
+//! Serves HTTP/1.1 and HTTP/2 connections, with or without TLS.
 //!
 //! ```text
 //!   accepted ─ TLS handshake, if any ─ first bytes ─┬─ "PRI" ─ HTTP/2 (ALPN or prior knowledge)
 //!                                                   └─ else ── HTTP/1.1 (upgradable)
 //! ```
 //!
-//! Slow connections are closed: a slow handshake or head by [`Limits::head_timeout_ms`], a slow body by
-//! [`crate::request`], and a connection without any traffic by [`IDLE_TIMEOUT`], also between requests and after an
-//! upgrade. Only a body whose handler allows it may pause for longer. The operating system then checks from time to
-//! time whether the client is still reachable.
+//! Slow connections are closed. [`Limits::head_timeout_ms`] limits the handshake and the request head,
+//! [`crate::request`] limits the body, and [`IDLE_TIMEOUT`] limits the time without traffic, including between requests
+//! and after an upgrade. A body may pause for longer only if its handler allows that; TCP keep-alive then checks that
+//! the client is still reachable.
 //!
-//! Hyper itself answers heads that are no HTTP, and heads of more than twice the limit, with a bare 400, 414 or 431.
-//! Heads between the limit and its double reach the middleware and are answered with a problem.
+//! Hyper itself rejects a request head that is not HTTP, or is more than twice the size limit, with a bare 400, 414
+//! or 431. A head between the limit and twice the limit reaches the middleware, which returns a problem response.
 
 mod activity;
 mod placeholders;
@@ -52,9 +52,9 @@ use crate::state::WaitingBodies;
 /// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This
 /// is longer than any request may wait for new records.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// What every HTTP/2 connection begins with. Three bytes tell it from any method of HTTP/1.
+/// The start of the HTTP/2 preface. Three bytes are enough to distinguish it from every HTTP/1 method.
 const H2_PREFACE_START: &[u8] = b"PRI";
-/// Requests at a time on one HTTP/2 connection.
+/// The maximum number of concurrent requests on one HTTP/2 connection.
 const H2_STREAMS_MAX: u32 = 256;
 const H2_STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const H2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
@@ -63,15 +63,15 @@ const H2_SEND_BUFFER_BYTES: usize = 512 << 10;
 const H2_PING_INTERVAL: Duration = Duration::from_secs(30);
 const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Hyper's buffer for one HTTP/1.1 connection holds the longest head and this many bytes. Only the limit on connections
-/// bounds the sum of these buffers; with hyper's default of 400 KiB, ten thousand connections could take 4 GB.
+/// Hyper's buffer for an HTTP/1.1 connection holds the longest request head plus this many bytes. Only the connection
+/// limit bounds the total, so with hyper's default of 400 KiB, ten thousand connections could use 4 GB.
 const BUFFER_BYTES_MORE: usize = 8 << 10;
 
-/// Header lines of an HTTP/1.1 request: enough for a record's own headers and the usual ones. Hyper reserves memory for
-/// all of them.
+/// The maximum number of headers in an HTTP/1.1 request: enough for record headers plus the usual HTTP headers. Hyper
+/// reserves memory for all of them.
 const HEADERS_MAX: usize = 256;
 
-/// The response to a connection beyond the limit. It belongs to no request, so it has no request id.
+/// The response to a connection beyond the connection limit. It belongs to no request, so it has no request id.
 const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\ncontent-type: application/problem+json\r\n\
 content-length: 213\r\n\r\n{\"type\":\"https://tidegate.dev/problems/overloaded\",\"title\":\"Overloaded\",\"status\":503,\
 \"detail\":\"the node has no room for another connection\",\"code\":\"overloaded\",\"retryable\":true,\"side_effects\":\"none\",\"instance\":\"\"}";
@@ -81,8 +81,8 @@ const USE_HTTPS: &str = "This port speaks TLS: use https:// instead of http://.\
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The answer to a connection beyond the limit. An `EventSource` gets none: it connects again after a broken
-/// connection, not after a 503.
+/// The response for a connection beyond the connection limit. An `EventSource` gets no response, because it reconnects
+/// after a dropped connection but not after a 503.
 pub(crate) fn refusal(first_bytes: &[u8]) -> &'static [u8] {
     let asks_for_events =
         first_bytes.starts_with(b"GET ") && memchr::memmem::find(first_bytes, EVENT_STREAM.as_bytes()).is_some();
@@ -108,7 +108,7 @@ pub(crate) struct HttpServer {
 
 impl HttpServer {
     pub(crate) fn new(app: Router, limits: &Limits) -> Self {
-        // Heads up to twice the limit reach the middleware, which answers them with a problem.
+        // Heads up to twice the limit reach the middleware, which rejects them with a problem response.
         let head_bytes_max = limits.head_bytes.saturating_mul(2);
         let mut http1 = http1::Builder::new();
         http1
@@ -141,17 +141,17 @@ impl HttpServer {
         }
     }
 
-    /// Offers each request to `shortcut` before the router gets it.
+    /// Installs `shortcut`, a fast path that can handle a request before it reaches the router.
     pub(crate) fn with_shortcut(self, shortcut: Shortcut) -> Self {
         Self { shortcut, ..self }
     }
 
-    /// With `Some`, each connection begins with a TLS handshake.
+    /// Enables TLS for all connections if `tls` is `Some`.
     pub(crate) fn with_tls(self, tls: Option<Tls>) -> Self {
         Self { tls, ..self }
     }
 
-    /// Serves one connection to its end.
+    /// Serves one connection until it closes.
     pub(crate) async fn serve(&self, stream: TcpStream, guard: ConnectionGuard) {
         // Errors of a connection are caused by its client: it disconnected, was too slow, or sent no HTTP.
         if let Err(error) = self.try_serve(stream, guard).await {
@@ -159,7 +159,7 @@ impl HttpServer {
         }
     }
 
-    /// Returns the connection after its handshake with its first bytes, or `None` if the client disconnected.
+    /// Performs the TLS handshake, if any, and reads the first bytes. Returns `None` if the client disconnected.
     async fn begin(&self, stream: TcpStream) -> io::Result<Option<(Stream, Bytes)>> {
         let accepted = Stream::accept(stream, self.tls.as_ref(), || tls_required(USE_HTTPS)).await;
         let Some(mut stream) =
@@ -172,7 +172,7 @@ impl HttpServer {
     }
 
     async fn try_serve(&self, stream: TcpStream, mut guard: ConnectionGuard) -> Result<(), BoxError> {
-        // The boxes keep the task small, which lives as long as the connection.
+        // Boxing keeps the task small, which matters because the task lives as long as the connection.
         let begun = tokio::select! {
             begun = Box::pin(tokio::time::timeout(self.head_timeout, self.begin(stream))) => begun??,
             _ = guard.shutdown() => return Ok(()), // There is no request yet.
@@ -184,7 +184,7 @@ impl HttpServer {
         drive(connection, &activity, guard).await
     }
 
-    /// The connection in the protocol that its first bytes show.
+    /// Starts HTTP/1.1 or HTTP/2 on the connection, depending on its first bytes.
     fn connect(
         &self,
         stream: Stream,
@@ -217,8 +217,7 @@ impl HttpServer {
     }
 }
 
-/// A socket without time limits, and the queue of the files that it sends in place of placeholders. With TLS there is
-/// no queue.
+/// Returns a socket without timeouts, and its `sendfile` queue. A TLS socket has no such queue.
 pub(crate) fn sendfile_socket(
     stream: Stream,
     guard: ConnectionGuard,
@@ -229,7 +228,7 @@ pub(crate) fn sendfile_socket(
     (socket, queue)
 }
 
-/// Reads enough bytes to tell the protocol. Returns none if the client disconnected.
+/// Reads enough bytes to detect the protocol. The result is empty if the client disconnected.
 async fn first_bytes(stream: &mut Stream) -> io::Result<Bytes> {
     let mut first = [0; 24];
     let mut length = 0;
@@ -274,7 +273,8 @@ async fn drive(
                 stage = guard.shutdown() => if stage == ShutdownStage::Aborting { Err("cut off by the stop") } else { Ok(()) },
             }
         };
-        // The set polls its future only when that future is woken. Each poll takes a lock that all connections share.
+        // `FuturesUnordered` polls the future only when that future is woken. This avoids needless polls, each of which
+        // takes a lock that all connections share.
         let mut interruption = FuturesUnordered::from_iter([interruption]);
         tokio::select! {
             ended = connection.as_mut() => return Ok(ended?),

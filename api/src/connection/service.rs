@@ -1,8 +1,7 @@
-//! The routes as hyper calls them for one connection.
+//! The service that hyper calls for each request on a connection.
 //!
-//! This is the outermost service, so only hyper sees a response after it. Here, and only here, the body of a response
-//! with stored batches can be replaced by [placeholders](super::placeholders), if no layer has changed or read that
-//! body.
+//! This is the outermost service, so only hyper sees its responses. That makes it the only place where a body of stored
+//! batches can be replaced by [placeholders](super::placeholders), provided that no layer has changed or read the body.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -27,13 +26,13 @@ use super::placeholders::{PlaceholderBody, SendfileQueue};
 use crate::response::stored_batches;
 use crate::state::WaitingBodies;
 
-/// Answers a request without the router, or returns it unchanged.
+/// A fast path that handles a request without the router, or else returns the request unchanged.
 pub(crate) type Shortcut =
     Arc<dyn Fn(Request<Body>, &Arc<Client>) -> ControlFlow<ShortcutFuture, Request<Body>> + Send + Sync>;
 
 type ShortcutFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
-/// The routes for one connection.
+/// The hyper service that routes one connection's requests.
 pub(super) struct HttpService {
     pub(super) app: Router,
     pub(super) shortcut: Shortcut,
@@ -41,7 +40,7 @@ pub(super) struct HttpService {
     pub(super) activity: Arc<Activity>,
     pub(super) waiting_bodies: Option<WaitingBodies>,
     pub(super) guard: ConnectionGuard,
-    /// Takes stored batches that are sent by `sendfile`; `None` if the connection can only write bytes.
+    /// The queue for stored batches that are sent with `sendfile`; `None` if the connection cannot use `sendfile`.
     pub(super) sendfile_queue: Option<Arc<SendfileQueue>>,
 }
 
@@ -56,7 +55,7 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
         let is_get = request.method() == Method::GET && request.version() == Version::HTTP_11;
         let sendfile_queue = self.sendfile_queue.clone().filter(|_| is_get);
 
-        // A fetch can be a long poll also on the shortcut.
+        // A fetch on the fast path can also be a long poll.
         let mut request = request.map(Body::new);
         if is_get {
             copy_uri(&mut request);
@@ -86,14 +85,14 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
     }
 }
 
-/// The URI is a part of hyper's read buffer, and a long poll would keep that buffer with it.
+/// Copies the URI out of hyper's read buffer, so that a long poll does not keep the whole buffer alive.
 fn copy_uri(request: &mut Request<Body>) {
     if let Ok(copy) = Uri::try_from(request.uri().to_string()) {
         *request.uri_mut() = copy;
     }
 }
 
-/// A response that the routes are working on.
+/// The future that yields a handler's response.
 pub(super) struct ResponseFuture {
     response: Either<ShortcutFuture, RouteFuture<Infallible>>,
     activity: Arc<Activity>,

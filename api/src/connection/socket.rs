@@ -1,5 +1,5 @@
-//! The socket as hyper and upgraded connections see it. It counts traffic, closes connections whose head comes too
-//! slowly, sends files where hyper writes placeholders, and keeps the limits of a connection after an upgrade.
+//! The socket wrapper used by hyper and by upgraded connections. It tracks traffic, times out slow request heads, sends
+//! files in place of placeholders, and keeps enforcing the connection's limits after an upgrade.
 
 use std::io;
 use std::pin::Pin;
@@ -18,47 +18,47 @@ use tokio::time::{Instant, Sleep};
 use super::activity::{Activity, IDLE, IN_HEAD, UPGRADED};
 use super::placeholders::{Next, SendfileQueue};
 
-/// A client that is silent for this long after the last response has read it. Closing earlier could reset the
-/// connection, and a slow client would lose the response: it could not know then that nothing was written.
+/// A client that sends nothing for this long after the last response is assumed to have read it. Closing earlier could
+/// reset the connection, so a slow client would lose the response and not learn that nothing was written.
 const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
 /// How long bytes are read from a client that does not stop sending after the last response.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
-/// Slices of up to this size in all are copied and sent as one. The copy costs less than `writev`, which passes the
-/// kernel's file layer.
+/// Slices up to this total size are copied into one buffer before they are sent. The copy is cheaper than `writev`,
+/// which goes through the kernel's file layer.
 const JOINED_BYTES_MAX: usize = 512;
 
-/// The unsent bytes that the kernel takes from an upgraded connection. Without the limit, a write continues only after
-/// megabytes are sent, and a slow client looks like a stalled one.
+/// The maximum unsent bytes that the kernel buffers for an upgraded connection. Without this limit, a blocked write
+/// resumes only after megabytes have been sent, and a slow client appears to be stalled.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// The socket of one connection.
 pub(super) struct Socket {
     io: TokioIo<Stream>,
-    /// Bytes that were read to find out the protocol.
+    /// The connection's first bytes, which were read in advance to detect the HTTP version.
     prefix: Bytes,
     guard: ConnectionGuard,
     activity: Arc<Activity>,
-    /// How long a head may take; `None` for HTTP/2, whose heads only hyper sees.
+    /// The timeout for receiving a request head; `None` for HTTP/2, where only hyper sees the heads.
     head_timeout: Option<Duration>,
-    /// Created only if a head arrives in parts, so most requests need none.
+    /// The timer for slow request headers. It is created only if the headers arrive in several reads.
     head_timer: Option<Pin<Box<Sleep>>>,
-    /// Set once the last response is written.
+    /// The timers for draining the client's input before closing. Set once the last response is written.
     linger: Option<Linger>,
-    /// Sends stored batches; `None` if responses are only bytes.
+    /// The state for sending log files with `sendfile`; `None` if this connection does not use `sendfile`.
     files: Option<Files>,
-    /// Completes when the upgraded connection must close. Created when it first waits.
+    /// Completes when the upgraded connection must close. Created when the socket first has to wait.
     cutoff: Option<Pin<Box<dyn Future<Output = io::Error> + Send>>>,
 }
 
-/// The files that wait for the socket, and their sender.
+/// The queued file ranges, and the sender that writes them to the socket.
 struct Files {
     queue: Arc<SendfileQueue>,
     sender: FileSender,
 }
 
-/// The time between the last response and the close.
+/// The timers of a lingering close, which follows the last response.
 struct Linger {
     ends: Instant,
     idle_timer: Pin<Box<Sleep>>,
@@ -75,7 +75,7 @@ impl Linger {
 }
 
 impl Socket {
-    /// `prefix` are the bytes that were read before. `head_timeout` is `None` for HTTP/2.
+    /// Wraps a connection from which `prefix` has already been read. `head_timeout` is `None` for HTTP/2.
     pub(super) fn new(
         stream: Stream,
         prefix: Bytes,
@@ -87,8 +87,8 @@ impl Socket {
         Self { io, prefix, guard, activity, head_timeout, head_timer: None, linger: None, files: None, cutoff: None }
     }
 
-    /// Returns a queue, and sends its files where hyper writes their placeholders. With TLS it returns none, because
-    /// `sendfile` does not encrypt. Only a queue makes placeholders, so such a connection has none.
+    /// Enables `sendfile` and returns the queue for file ranges. Returns `None` with TLS, because `sendfile` does not
+    /// encrypt.
     pub(super) fn enable_sendfile(&mut self, counter: fn() -> metrics::Counter) -> Option<Arc<SendfileQueue>> {
         let queue = (!self.io.inner().is_tls()).then(Arc::<SendfileQueue>::default)?;
         self.files = Some(Files { queue: Arc::clone(&queue), sender: FileSender::new(counter) });
@@ -103,17 +103,18 @@ impl Socket {
         }
     }
 
-    /// Fails if the head that is arriving takes too long.
+    /// Returns a timeout error if the current request's headers take too long to arrive.
     fn poll_head_timer(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         let Some(timeout) = self.head_timeout.filter(|_| self.activity.phase() == IN_HEAD) else {
             return Poll::Pending;
         };
         let timer = self.head_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
         ready!(timer.as_mut().poll(context));
-        Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "the head of the request came too slowly"))
+        Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "timed out reading the request headers"))
     }
 
-    /// Fails if an upgraded connection must close. Before the upgrade, the task that drives the connection closes it.
+    /// Returns an error once a connection upgraded to WebSocket must close, because it is idle or the node is stopping.
+    /// Before the upgrade, the task that drives the connection checks this instead.
     fn poll_cutoff(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         if self.activity.phase() != UPGRADED {
             return Poll::Pending;
@@ -128,7 +129,7 @@ impl Socket {
         Poll::Ready(error)
     }
 
-    /// Counts a write. A write that has to wait fails if an upgraded connection must close.
+    /// Records a write as connection activity. Turns a blocked write into an error if the WebSocket must close.
     fn wrote(&mut self, polled: Poll<io::Result<usize>>, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if polled.is_pending() {
             return self.poll_cutoff(context).map(Err);
@@ -171,7 +172,7 @@ impl Read for Socket {
             buffer.put_slice(&self.prefix[..length]);
             self.prefix.advance(length);
             self.received();
-            // Hyper would double its buffer for a second read of the first head.
+            // Fill the buffer now, because hyper would double it if the first request head needed a second read.
             if buffer.remaining() > 0 {
                 let _: Poll<()> = Pin::new(&mut self.io).poll_read(context, buffer)?;
             }

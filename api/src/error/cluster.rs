@@ -1,4 +1,4 @@
-//! Problems for the errors of the cluster.
+//! Converts errors from the cluster layer into problem responses (RFC 9457).
 
 use axum::http::HeaderValue;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
@@ -73,7 +73,7 @@ impl From<tidegate_cluster::Error> for ApiError {
                 problem.with("expected_offset", expected.get()).with("log_end_offset", end.get())
             }
             Error::NotLeader { leader } => problem.with("leader", leader.get()),
-            // Paths and messages of the operating system are for the log. Operators find them there by the request id.
+            // File paths and OS error messages go only to the log, where operators find them by request id.
             Error::Storage(_) | Error::OnLeader { .. } | Error::Internal(_) => {
                 Self::fault(problem.code(), problem.detail())
             }

@@ -1,17 +1,17 @@
-//! Problems on the paths of the Kafka REST proxy. They also have the fields of the proxy's errors, because its clients
-//! read and log those.
+//! Adds the Kafka REST proxy's error fields to problem responses on the proxy-compatible paths, because the proxy's
+//! clients read and log those fields.
 
 use tidegate_types::ErrorCode;
 
 use super::ApiError;
 
-/// How the paths of the proxy's API begin, in its versions 2 and 3.
+/// The first path segments of the proxy's API, versions 2 and 3.
 const ROOTS: [&str; 3] = ["topics", "consumers", "v3"];
 
 impl ApiError {
     /// Adds `error_code` and `message` if the path belongs to the proxy's API.
     ///
-    /// The codes are those of the proxy's class `Errors`. Errors without a code of their own have their status there.
+    /// The codes come from the proxy's `Errors` class. If the proxy has no code for an error, the HTTP status is used.
     #[must_use]
     pub(crate) fn with_kafka_rest_fields(self, path: &str) -> Self {
         if !path.split('/').nth(1).is_some_and(|root| ROOTS.contains(&root)) {
@@ -33,7 +33,7 @@ mod tests {
 
     use super::*;
 
-    /// Only the proxy's paths have its fields. Errors without a code of the proxy have their status.
+    /// The fields appear only on the proxy's paths, and `error_code` falls back to the HTTP status.
     #[test]
     fn problems_have_the_fields_of_the_proxy() {
         let missing = ApiError::topic_not_found("t");

@@ -1,6 +1,6 @@
-//! Problems (RFC 9457): the responses to all requests that fail.
+//! Error responses. Every failed request returns a problem, which is a JSON error body as defined by RFC 9457.
 //!
-//! Handlers return an [`ApiError`]. The middleware writes its body, because that contains the request's id and path.
+//! Handlers return an [`ApiError`]. The middleware writes the body, because it includes the request's id and path.
 
 mod cluster;
 mod kafka_rest;
@@ -20,7 +20,7 @@ pub use status::status_of;
 
 use crate::headers::PROBLEM_JSON;
 
-/// `type` is this prefix and the code.
+/// The `type` URI in an error response (RFC 9457) is this prefix followed by the error code.
 const TYPE_PREFIX: &str = "https://tidegate.dev/problems/";
 
 /// The reason why a request failed.
@@ -33,14 +33,14 @@ struct ProblemFields {
     detail: String,
     extras: Map<String, Value>,
     headers: Vec<(HeaderName, HeaderValue)>,
-    /// Whether the request may have changed something. Usually the code says it.
+    /// Whether the request may have changed something. This usually follows from the error code.
     side_effects: SideEffects,
     /// Details for the log only, such as paths and messages of the operating system.
     inner: Option<String>,
 }
 
 impl ApiError {
-    /// A problem. `detail` is a sentence about this occurrence. It should repeat only short parts of the request.
+    /// Creates an error. `detail` is the message for the client, and should quote only short parts of the request.
     pub fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
         let extras = Map::new();
         let headers = Vec::new();
@@ -69,14 +69,14 @@ impl ApiError {
         Self::new(ErrorCode::MalformedParameter, format!("query parameter '{name}': {detail}")).with("parameter", name)
     }
 
-    /// 422 `validation-failed` with one broken rule.
+    /// 422 `validation-failed` with one violation.
     pub fn invalid(pointer: impl Into<String>, rule: &'static str, detail: impl Into<String>) -> Self {
         Self::violations(&[Violation { pointer: pointer.into(), code: rule, detail: detail.into() }])
     }
 
-    /// 422 `validation-failed` with all broken rules.
+    /// 422 `validation-failed` with a list of violations.
     pub fn violations(violations: &[Violation]) -> Self {
-        let detail = violations.first().map_or("the request breaks a rule", |v| v.detail.as_str());
+        let detail = violations.first().map_or("the request is invalid", |v| v.detail.as_str());
         let errors: Vec<Value> =
             violations.iter().map(|v| json!({"pointer": v.pointer, "code": v.code, "detail": v.detail})).collect();
         Self::new(ErrorCode::ValidationFailed, detail).with("errors", errors)
@@ -87,7 +87,7 @@ impl ApiError {
         Self::new(ErrorCode::TopicNotFound, "there is no such topic").with("topic", name)
     }
 
-    /// Adds a field to the body. Fields that every problem has cannot be replaced.
+    /// Adds a field to the JSON error body. The standard fields, such as `code`, cannot be replaced.
     #[must_use]
     pub fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
         self.0.extras.insert(field.to_owned(), value.into());
@@ -103,7 +103,7 @@ impl ApiError {
         }
     }
 
-    /// The problem of the value at `parent`, which was read by itself, as a problem of the whole body.
+    /// Makes the error's location relative to the whole body, after the value at `parent` was parsed separately.
     #[must_use]
     pub(crate) fn within(mut self, parent: &str) -> Self {
         let extend = |pointer: &mut Value| {
@@ -115,7 +115,7 @@ impl ApiError {
         let errors = extras.get_mut("errors").and_then(Value::as_array_mut);
         errors.into_iter().flatten().filter_map(|error| error.get_mut("pointer")).for_each(extend);
 
-        // It counts from the start of the value.
+        // The column was relative to the value, so it is wrong for the whole body.
         extras.remove("column");
         self
     }
@@ -133,14 +133,14 @@ impl ApiError {
         self.header(CONNECTION, HeaderValue::from_static("close"))
     }
 
-    /// States that the request may have changed something, although its code alone says that it has not.
+    /// Marks the failed request as possibly having changed something, even if its error code normally rules that out.
     #[must_use]
     pub fn after_effects(mut self) -> Self {
         self.0.side_effects = SideEffects::Possible;
         self
     }
 
-    /// Replaces the detail by one that is made from it.
+    /// Rewrites the `detail` text with `rephrase`.
     #[must_use]
     pub(crate) fn rephrased(mut self, rephrase: impl FnOnce(&str) -> String) -> Self {
         self.0.detail = rephrase(&self.0.detail);
@@ -152,7 +152,7 @@ impl ApiError {
         self.0.side_effects
     }
 
-    /// Sets the details for the log, which are written together with the response.
+    /// Attaches internal details, which are logged when the response is sent and are not shown to the client.
     pub(crate) fn logging(mut self, inner: impl Display) -> Self {
         self.0.inner = Some(inner.to_string());
         self
@@ -162,31 +162,30 @@ impl ApiError {
     pub(crate) fn log(&self, request_id: &str, api: &str) {
         match (&self.0.inner, self.code()) {
             (None, _) => {}
-            // The partition has logged it once. Clients retry many thousand times, and the node's log may be on the
-            // same full disk.
+            // The partition has already logged this error. Clients retry thousands of times, and the node's log may be
+            // on the same full disk.
             (Some(inner), code @ ErrorCode::StorageFull) => tracing::debug!(request_id, api, %code, "{inner}"),
             (Some(inner), code) => tracing::error!(request_id, api, %code, "{inner}"),
         }
     }
 
-    /// The problem without additional fields, and with at most 1,000 characters of its detail.
+    /// Returns a smaller copy of the error, with only the standard fields and at most 1,000 characters of `detail`.
     pub(crate) fn shortened(&self) -> Self {
         let mut short = self.clone().rephrased(|detail| detail.chars().take(1_000).collect());
         short.0.extras.clear();
         short
     }
 
-    /// The error code.
     pub fn code(&self) -> ErrorCode {
         self.0.code
     }
 
-    /// The sentence about this occurrence.
+    /// The human-readable error message.
     pub fn detail(&self) -> &str {
         &self.0.detail
     }
 
-    /// The fields of the body that only some problems have.
+    /// The error-specific fields of the JSON error body, such as `topic`.
     pub fn extras(&self) -> &Map<String, Value> {
         &self.0.extras
     }
@@ -279,7 +278,8 @@ mod tests {
         let json: Value = serde_json::from_slice(&problem.to_json("id-1", "/v1/x")).unwrap();
         let expected = json!({
             "type": "https://tidegate.dev/problems/offset-out-of-range", "title": "Offset out of range", "status": 416,
-            "detail": "offset 5 is outside the log: it holds 12 up to 60", "instance": "/v1/x", "code": "offset-out-of-range",
+            "detail": "offset 5 is outside the log, which starts at 12 and ends at 60",
+            "instance": "/v1/x", "code": "offset-out-of-range",
             "request_id": "id-1", "retryable": false, "side_effects": "none",
             "requested_offset": 5, "earliest_offset": 12, "latest_offset": 60, "reason": "trimmed",
         });

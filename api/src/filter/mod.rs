@@ -1,4 +1,4 @@
-//! Selects records on the node: by key, by headers, by text, and by an expression. All given conditions must hold.
+//! Server-side record filters: by key, by headers, by text, and by CEL expression. A record must match all conditions.
 
 #[cfg(test)]
 mod tests;
@@ -14,20 +14,20 @@ use tidegate_types::{Clock, PartitionIndex, Record};
 
 use crate::error::ApiError;
 
-/// After this time a scan ends its page or chunk, so that others get the thread.
+/// The time limit for filtering records in one go. The scan then returns, so that other work can use the thread.
 pub(crate) const SCAN_TIME: Duration = Duration::from_millis(100);
 const HEADERS_MAX: usize = 32;
 const TEXT_CHARACTERS_MAX: usize = 256;
-/// The memory of the automaton that finds a text.
+/// The memory limit of the compiled regular expression for a text search.
 const TEXT_BYTES: usize = 256 << 10;
 
-/// The conditions as a request states them.
+/// The filter conditions of a request, before validation.
 #[derive(Debug, Default)]
 pub(crate) struct FilterFields {
     pub(crate) key: Option<String>,
     pub(crate) key_prefix: Option<String>,
     pub(crate) contains: Option<String>,
-    /// Each is `name:value`.
+    /// The headers that a record must have, each as `name:value`.
     pub(crate) header: Option<Vec<String>>,
     pub(crate) filter: Option<String>,
     pub(crate) skip_expired: Option<bool>,
@@ -53,10 +53,10 @@ macro_rules! with_filter_fields {
             /// Only records with this key.
             #[$utoipa(nullable = false)]
             key: Option<String>,
-            /// Only records whose key begins with this text.
+            /// Only records whose key starts with this text.
             #[$utoipa(nullable = false)]
             key_prefix: Option<String>,
-            /// Only records whose key, value or header values contain this text, in any case.
+            /// Only records whose key, value or header values contain this text, ignoring case.
             #[$utoipa(nullable = false, max_length = 256)]
             contains: Option<String>,
             /// Only records with all of these headers, each given as `name:value`.
@@ -65,7 +65,7 @@ macro_rules! with_filter_fields {
             /// Only records for which this CEL expression is true, such as `value.total > 100`.
             #[$utoipa(nullable = false, max_length = 2000)]
             filter: Option<String>,
-            /// Whether to leave out the records whose header `tg-expires-at` has passed.
+            /// Whether to skip records whose `tg-expires-at` header is in the past.
             #[$utoipa(nullable = false, default = false)]
             skip_expired: Option<bool>,
             $($later_fields)*
@@ -88,11 +88,11 @@ macro_rules! with_filter_fields {
 }
 pub(crate) use with_filter_fields;
 
-/// How many records a filter has seen.
+/// How many records a filter has evaluated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct FilterCounts {
     pub(crate) scanned: u64,
-    /// Those for which the expression had no result, for example because a field is missing. They do not match.
+    /// Records for which the expression failed, for example because a field is missing. They do not match.
     pub(crate) errors: u64,
 }
 
@@ -104,23 +104,23 @@ impl std::ops::Add for FilterCounts {
     }
 }
 
-/// Checked conditions.
+/// A validated and compiled filter.
 #[derive(Debug)]
 pub(crate) struct Filter {
-    /// The filter of the caller's token. The other conditions see only the records that match it.
+    /// The filter in the caller's token, which restricts the records that the caller may read. It is applied first.
     of_token: Option<Expression>,
     key: Option<String>,
     key_prefix: Option<String>,
     text: Option<Regex>,
     headers: Vec<(String, String)>,
     expression: Option<Expression>,
-    /// The clock by which expired records are left out.
+    /// The clock that decides whether a record has expired.
     clock: Option<Arc<dyn Clock>>,
     permit: Permit,
 }
 
 impl FilterFields {
-    /// The filter, with that of the caller's token.
+    /// Compiles the request's conditions together with the filter in the caller's token.
     ///
     /// # Errors
     /// As [`FilterFields::compile_with`].
@@ -128,7 +128,8 @@ impl FilterFields {
         self.compile_with(caller.read_filter().as_deref(), caller.limit(LimitKind::Filters), caller.clock(), place)
     }
 
-    /// The filter; `None` without conditions. `place` begins the pointers of errors: `?` for a query, `/` for JSON.
+    /// Compiles the filter; `None` if there are no conditions. `place` is the first character of the pointers in
+    /// errors: `?` for a query, `/` for JSON.
     ///
     /// # Errors
     /// 422 `validation-failed`; 503 `overloaded` if the filter does not fit in `memory`.
@@ -143,7 +144,7 @@ impl FilterFields {
         let split = |text: &String| text.split_once(':').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let headers: Option<Vec<_>> = header.iter().flatten().map(split).collect();
         let Some(headers) = headers.filter(|headers| headers.len() <= HEADERS_MAX) else {
-            let detail = format!("at most {HEADERS_MAX} headers are given, each as name:value");
+            let detail = format!("specify at most {HEADERS_MAX} headers, each as name:value");
             return Err(ApiError::invalid(format!("{place}header"), "header-condition", detail));
         };
         let invalid = |detail| ApiError::invalid(format!("{place}filter"), "invalid-expression", detail);
@@ -153,7 +154,7 @@ impl FilterFields {
             ApiError::invalid(
                 format!("{place}contains"),
                 "too-long",
-                format!("it has at most {TEXT_CHARACTERS_MAX} characters"),
+                format!("the search text must have at most {TEXT_CHARACTERS_MAX} characters"),
             )
         };
         let text = contains.map(|text| text_finder(&text).ok_or_else(too_long)).transpose()?;
@@ -177,14 +178,15 @@ impl FilterFields {
     }
 }
 
-/// `None` if the text is too long.
+/// Compiles the regular expression that searches records for `text`; `None` if the text is too long.
 fn text_finder(text: &str) -> Option<Regex> {
     let text = Some(text).filter(|text| text.chars().count() <= TEXT_CHARACTERS_MAX)?;
     RegexBuilder::new(&regex::escape(text)).case_insensitive(true).dfa_size_limit(TEXT_BYTES / 2).build().ok()
 }
 
 impl Filter {
-    /// Whether the filter can take long for a few bytes, so that it must not run on a thread of the runtime.
+    /// Whether the filter includes a CEL expression or a text search. Either can be slow even on a small input, so the
+    /// filter must not run on an async runtime thread.
     pub(crate) fn is_expensive(&self) -> bool {
         self.of_token.is_some() || self.expression.is_some() || self.text.is_some()
     }
@@ -213,7 +215,8 @@ impl Filter {
         };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
         let expiry = || Schedule::of(record.headers).ok()?.expires_at;
-        // A record that is too expensive may be one that the token allows, so the reader has to learn of it.
+        // If the token's filter is too expensive for a record, report that instead of skipping the record, because the
+        // token might allow it.
         let by_token = self.of_token.as_ref().map(|filter| filter.evaluate(partition, record)).transpose()?;
         let holds = by_token.is_none_or(|result| result == Some(true))
             && self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))

@@ -150,7 +150,8 @@ proptest! {
     }
 }
 
-/// The short ways select what the whole value selects. `[value][0]` hides the fields and the texts from them.
+/// The optimizations select the same records as a full evaluation. `[value][0]` disables them by hiding the field names
+/// and texts.
 #[test]
 fn named_fields_and_needed_texts_change_no_match() {
     let values = [

@@ -1,5 +1,5 @@
-//! The chunks that were encoded last. Readers of the same log in the same format share them: the first one to need a
-//! chunk makes it, and the others wait for that one.
+//! A cache of recently encoded chunks of records, shared by readers of the same log in the same format. The first
+//! reader that needs a chunk encodes it, and the others wait for the result.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -14,27 +14,27 @@ use tokio::sync::OnceCell;
 use super::chunk::{Chunk, Format, Selection};
 use crate::error::ApiError;
 
-/// The memory of all chunks of a node. The oldest ones go first.
+/// The memory limit for a node's cache of encoded records. The oldest entries are evicted first.
 const CHUNKS_BYTES: usize = 64 << 20;
 const UNCOUNTED_BYTES: usize = 128 << 10;
-/// The memory of a chunk's place in the cache.
+/// The memory overhead of one cache entry.
 const SLOT_BYTES: usize = 512;
-/// Bytes of stored batches that are read for a chunk.
+/// How many bytes are read from the log to fill one cache entry.
 const READ_BYTES: usize = 128 << 10;
-/// An older chunk is read again, because compaction may have removed its records.
+/// The maximum age of a cache entry. Older entries are reloaded, because compaction may have removed their records.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// `None` if the offset was deleted before it was read.
+/// A cache entry, which the first reader fills with encoded records, or with `None` if they were already deleted.
 type Slot = Arc<OnceCell<Option<Arc<Chunk>>>>;
 
-/// What the live readers of a node share.
+/// A node's cache of encoded records, so that subscribers to the same partition do not each encode them again.
 #[derive(Debug, Default)]
 pub(crate) struct LiveCache {
     shared: Mutex<HashMap<(LogVersion, Format), Weak<Source>>>,
     charges: Mutex<CacheUsage>,
 }
 
-/// The memory that slots take, oldest first.
+/// The memory used by each cache entry, oldest first.
 #[derive(Debug, Default)]
 struct CacheUsage {
     queue: VecDeque<SlotUsage>,
@@ -48,7 +48,7 @@ struct SlotUsage {
     bytes: usize,
 }
 
-/// The chunks of one selection from one log, by their first offset. They are freed with the last reader.
+/// One partition's cached ranges of encoded records, for one format and filter. They are freed with the last reader.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) log: LogHandle,
@@ -57,9 +57,9 @@ pub(super) struct Source {
     slots: Mutex<BTreeMap<Offset, Slot>>,
 }
 
-/// Counts what a connection is sending. The limit on connections bounds small amounts, so stalled clients cannot take
-/// the memory that others need for messages of the default size. That does not hold for HTTP/2, where one connection
-/// has many streams.
+/// Reserves memory for an outgoing message. On HTTP/1 the first `UNCOUNTED_BYTES` are free, because the connection
+/// limit already bounds them; stalled clients therefore cannot block other clients' messages of the default size. On
+/// HTTP/2 every byte counts, because one connection has many streams.
 pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) -> Result<Permit, ApiError> {
     Ok(caller.limit(LimitKind::Messages).admit(if version < Version::HTTP_2 {
         bytes.saturating_sub(UNCOUNTED_BYTES)
@@ -69,7 +69,7 @@ pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) ->
 }
 
 impl LiveCache {
-    /// The source for a reader. It is shared if all records are selected.
+    /// Returns the per-partition cache through which a reader gets encoded records. Only unfiltered readers share one.
     pub(super) fn source(self: &Arc<Self>, log: LogHandle, selection: Selection) -> Arc<Source> {
         let key = (log.version(), selection.format);
         let is_shared = selection.filter.is_none() && selection.only.is_none();
@@ -104,13 +104,14 @@ impl LiveCache {
 }
 
 impl Source {
-    /// A chunk whose range has `offset`, if there is one.
+    /// Returns the cached range of encoded records that contains `offset`, if any.
     pub(super) fn cached(&self, offset: Offset) -> Option<Arc<Chunk>> {
         let chunk = self.slots.lock().range(..=offset).next_back()?.1.get()?.clone()?;
         (offset < chunk.next && chunk.made.elapsed() < AGE_MAX).then_some(chunk)
     }
 
-    /// The chunk that begins at `start`, below the last stable offset; `None` if that offset has been deleted.
+    /// Reads, encodes and caches the records from `start`, which must be below the last stable offset. Returns `None`
+    /// if that offset has been deleted.
     pub(super) async fn load(
         self: &Arc<Self>,
         gateway: &Gateway,
@@ -133,7 +134,7 @@ impl Source {
     }
 
     async fn encode(self: &Arc<Self>, gateway: &Gateway, start: Offset) -> Result<Option<Arc<Chunk>>, ApiError> {
-        // First, so that the slot is also removed if it stays empty.
+        // Charge the entry before loading, so that it is evicted even if it stays empty.
         self.cache.charge(self, start, SLOT_BYTES);
         let Some((batches, next)) = self.log.read(start, READ_BYTES, gateway.response_memory()).await? else {
             return Ok(None);

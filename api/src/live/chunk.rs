@@ -1,5 +1,6 @@
-//! Encoded records of one partition. A frame copies any run of them, so readers at different positions and with
-//! different credit share the work of reading, checking and encoding.
+//! A chunk is a range of one partition's records, already encoded for clients. A frame can copy any consecutive records
+//! from it, so readers at different positions and with different credit share the work of reading, checking and
+//! encoding.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::filter::{Filter, FilterCounts, SCAN_TIME};
 use crate::records::decompress::{DecompressError, decompress};
 use crate::records::write_json::{RecordWriter, ValueFormat};
 
-/// The size of a chunk without its last record.
+/// The maximum size of the records that are encoded and cached as one chunk, not counting the last record.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// How records are encoded.
@@ -34,11 +35,11 @@ pub(crate) enum Format {
 pub(super) struct Selection {
     pub(super) format: Format,
     pub(super) filter: Option<Arc<Filter>>,
-    /// If given, only these records.
+    /// If set, only the records at these offsets are encoded. They are the latest record of each key.
     pub(super) only: Option<Arc<LatestOffsets>>,
 }
 
-/// Records, and bytes of their encoding: what a client may still get, or what a frame takes of that.
+/// Flow control credit, in records and encoded bytes: either what a client may still receive, or what a frame uses up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Credit {
     pub(crate) records: u64,
@@ -51,22 +52,22 @@ pub(super) struct Entry {
     pub(super) timestamp: Timestamp,
     /// Where the record ends in [`Chunk::encoded`].
     end: usize,
-    /// The tally of the chunk up to and including this record.
+    /// How many records the filter had evaluated in this chunk, up to and including this record.
     tally: FilterCounts,
 }
 
-/// The selected records of a range of offsets.
+/// The records in one offset range of a partition, filtered and encoded so that they can be copied into client frames.
 #[derive(Debug)]
 pub(super) struct Chunk {
-    /// The offset after the range.
+    /// The offset after the last one that this chunk covers.
     pub(super) next: Offset,
     pub(super) made: Instant,
     pub(super) entries: Vec<Entry>,
-    /// In JSON, a comma follows each record.
+    /// The encoded records, back to back. In JSON, a comma follows each record.
     encoded: Vec<u8>,
-    /// The base of the records in [`Format::Batches`].
+    /// For [`Format::Batches`]: the base offset and base timestamp that the encoded records are relative to.
     excerpt: Option<BatchBase>,
-    /// Compressed batches whose records are all selected.
+    /// Compressed batches that can be sent as stored, because none of their records was filtered out.
     compressed: Vec<CompressedBatch>,
     tally: FilterCounts,
 }
@@ -78,12 +79,12 @@ struct CompressedBatch {
     bytes: Vec<u8>,
 }
 
-/// Consecutive records of a chunk.
+/// Consecutive encoded records from one `Chunk`, selected to be sent in one frame.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) entries: Range<usize>,
     pub(super) cost: Credit,
-    /// The index of the compressed batch that is sent for them.
+    /// The index of the compressed batch to send instead of the encoded records.
     compressed: Option<usize>,
 }
 
@@ -92,7 +93,7 @@ impl Chunk {
     /// cannot be read.
     ///
     /// # Errors
-    /// As [`DecompressError::into_problem`], if that happens at the first offset.
+    /// As [`DecompressError::into_problem`], if the very first record cannot be read.
     pub(super) fn encode(
         partition: PartitionIndex,
         encoding: Encoding,
@@ -128,7 +129,7 @@ impl Chunk {
             Some(_) => {}
         }
         if matches!(selection.format, Format::Line(_)) {
-            // Within strings they are escaped.
+            // This changes no string, because line breaks inside JSON strings are escaped.
             chunk.encoded.iter_mut().for_each(|byte| *byte = if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte });
         }
         chunk.encoded.shrink_to_fit();
@@ -142,8 +143,8 @@ impl Chunk {
             + self.compressed.iter().map(|it| it.bytes.len()).sum::<usize>()
     }
 
-    /// The records from offset `from` on that fit into `room`; possibly none. Batches with a codec in `accepted` stay
-    /// compressed.
+    /// Selects the records from offset `from` that fit within the record and byte limits in `room`; possibly none.
+    /// Batches with a codec in `accepted` stay compressed.
     pub(super) fn select(&self, from: Offset, room: Credit, accepted: &[Codec]) -> Run {
         let first = self.entries.partition_point(|entry| entry.offset < from);
         let mut last =
@@ -165,7 +166,7 @@ impl Chunk {
         Run { entries: first..first + count, cost: Credit { records: count as u64, bytes }, compressed: None }
     }
 
-    /// The size of a run from entry `first` up to and including `last`.
+    /// The number of bytes needed to send the records from index `first` up to and including `last`.
     pub(super) fn bytes(&self, first: usize, last: &Entry) -> u64 {
         (last.end - self.start_of(first) + self.excerpt.map_or(0, |_| BATCH_HEADER_BYTES)) as u64
     }
@@ -174,7 +175,7 @@ impl Chunk {
         self.entries[..entry].last().map_or(0, |before| before.end)
     }
 
-    /// Moves a reader behind `entries`, and adds what was scanned for them to its tally.
+    /// Advances a reader's offset past `entries`, and adds the filter's counts for that range to `tally`.
     pub(super) fn advance(&self, entries: Range<usize>, next: &mut Offset, tally: &mut FilterCounts) {
         let before = self.entries[..entries.start].last().map(|entry| entry.tally).unwrap_or_default();
         let (offset, after) = match self.entries[entries.clone()].last() {
@@ -187,7 +188,7 @@ impl Chunk {
         tally.errors += after.errors - before.errors;
     }
 
-    /// Appends the `cost.bytes` of a run that has records.
+    /// Appends the records selected in `run`, at least one, to `out`, which grows by exactly `run.cost.bytes`.
     pub(super) fn write(&self, run: &Run, out: &mut Vec<u8>) {
         let encoded = &self.encoded[self.start_of(run.entries.start)..self.start_of(run.entries.end)];
         match (run.compressed, self.excerpt) {
@@ -211,7 +212,8 @@ struct Encoder<'s> {
 }
 
 impl Encoder<'_> {
-    /// Returns false if the chunk ends within the batch.
+    /// Encodes a stored batch's records for subscribers. Returns false if it stopped before the end of the batch, for
+    /// example because the output buffer is full.
     fn batch(&mut self, batch: &StoredBatch, memory: &Limit) -> Result<bool, DecompressError> {
         let (records, _decompressed) = decompress(batch, memory)?;
         let header = &batch.header;
@@ -234,7 +236,9 @@ impl Encoder<'_> {
         Ok(true)
     }
 
-    /// Returns false if the chunk ends before the record.
+    /// Encodes a record for subscribers, unless it is filtered out. Returns false if the record must go into the next
+    /// output buffer (chunk), for example because this one has reached `CHUNK_BYTES` or filtering has taken
+    /// `SCAN_TIME`.
     fn record(&mut self, record: &Record<'_>) -> Result<bool, DecompressError> {
         let chunk = &mut self.chunk;
         let Selection { filter, only, .. } = self.selection;
@@ -289,7 +293,8 @@ mod tests {
     }
 
     proptest! {
-        /// Runs never exceed their room, cost what they write, and together have each matching record once.
+        /// The selected records fit the flow control credit, cost exactly the bytes written, and include each match
+        /// once.
         #[test]
         fn runs_stay_within_their_credit(
             log in prop::collection::vec((any::<bool>(), 0..200_usize), 1..40),

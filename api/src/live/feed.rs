@@ -1,4 +1,5 @@
-//! One subscription: a reader, the topic or group that gives it partitions, and the frames that it produces.
+//! A feed is one live subscription. It reads the partitions of a topic or of a group member, and produces the frames to
+//! send to the client.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,23 +21,23 @@ use super::start::{LiveStart, LogStart, RestoreGaps};
 use crate::error::ApiError;
 use crate::schemas::groups::{PartitionName, PartitionPosition};
 
-/// The range of the size limit that a client can choose for messages and events.
+/// The lowest and highest values that a client can choose as its maximum message size.
 pub(crate) const MESSAGE_BYTES_MIN: usize = 32_768;
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
-/// With so many partitions, the id of an event has at most 4,000 characters.
+/// The partition limit for server-sent events, which keeps an event id (a cursor) within 4,000 characters.
 const EVENT_PARTITIONS_MAX: usize = 256;
-/// A frame's fields without records and positions take less than this.
+/// An upper bound on the size of a frame, excluding records and cursor positions.
 const ENVELOPE_BYTES: usize = 768;
-/// The most characters that a partition and a topic take in a cursor.
+/// The maximum number of characters that each partition, and each topic, adds to a cursor (the resume token).
 const CURSOR_CHARACTERS: usize = 24;
-/// The memory of a subscription, and of each of its partitions.
+/// The memory reserved for a subscription, and for each of its partitions.
 const FEED_BYTES: usize = 2_048;
 const PARTITION_BYTES: usize = 512;
 
-/// How the frames of a subscription look.
+/// How a subscription's frames are encoded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Framing {
-    /// The client's number for the subscription, on a socket.
+    /// The number by which a WebSocket client identifies this subscription; `None` over HTTP.
     pub(crate) sub: Option<u32>,
     pub(crate) max_bytes: usize,
     pub(crate) max_records: u64,
@@ -51,15 +52,15 @@ pub(crate) struct Frame {
     pub(crate) effect: Effect,
 }
 
-/// What a frame means for its transport.
+/// The bookkeeping that the WebSocket or HTTP stream must do for a frame, such as deducting flow control credit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     None,
     Spent(Credit),
     CaughtUp,
-    /// It answers the request with this id.
+    /// The frame is the response to the request with this id.
     Answered(u64),
-    /// There is no message: the next record needs a credit of so many bytes.
+    /// Nothing can be sent until the client's flow control credit reaches the next record's size, given in bytes.
     Starved(u64),
 }
 
@@ -73,14 +74,14 @@ pub(crate) struct Feed {
     origin: Origin,
     restore_gaps: RestoreGaps,
     framing: Framing,
-    /// The bytes that records can take in a frame.
+    /// The bytes available for records in one frame.
     room: u64,
     memory: Permit,
     open: Gauge,
 }
 
 impl Feed {
-    /// Follows the partitions in `chosen`, or those that `from` names, or all.
+    /// Subscribes to a topic: to the partitions in `chosen`, the partitions that `from` names, or all partitions.
     ///
     /// # Errors
     /// As [`LiveStart::resolve`]; 404 `topic-not-found`, 422 for too many partitions, 503 `overloaded`.
@@ -105,7 +106,7 @@ impl Feed {
         Ok(feed)
     }
 
-    /// Follows the partitions of a group's member.
+    /// Subscribes to the partitions assigned to a group member.
     ///
     /// # Errors
     /// 503 `overloaded`.
@@ -124,7 +125,7 @@ impl Feed {
         Ok(feed)
     }
 
-    /// Counts the memory of the partitions, and reserves the room for their cursor in each frame.
+    /// Reserves memory for the subscription's partitions, and space in each frame for the cursor with their offsets.
     fn make_room(&mut self) -> Result<(), ApiError> {
         let revoked = if let Origin::Group(member) = &self.origin { member.revoked.as_slice() } else { &[] };
         let topics: Vec<_> = self.reader.positions().chain(revoked.iter().copied()).map(|at| at.topic).collect();
@@ -133,7 +134,7 @@ impl Feed {
         if entries > limit {
             let advice = if self.framing.is_event { "" } else { ", or allow larger messages" };
             let detail =
-                format!("a cursor holds {limit} partitions, not {entries}: choose some with `partitions`{advice}");
+                format!("{entries} partitions exceed the limit of {limit}: select fewer with `partitions`{advice}");
             return Err(ApiError::invalid("", "too-many-partitions", detail).with("limit", limit));
         }
         let cursors = (entries + 2) * CURSOR_CHARACTERS * if self.framing.is_event { 2 } else { 1 };
@@ -142,7 +143,7 @@ impl Feed {
         Ok(self.memory.grow(bytes.saturating_sub(self.memory.amount()))?)
     }
 
-    /// Continues at another position, in the same partitions. `offsets` moves only the partitions that it names.
+    /// Moves the subscription to another position in the same partitions. `to.offsets` moves only the listed ones.
     ///
     /// # Errors
     /// As [`LiveStart::resolve`]; 422 for a member of a group. The subscription is then as before.
@@ -151,7 +152,7 @@ impl Feed {
             return Err(ApiError::invalid(
                 "/sub",
                 "not-seekable",
-                "a member continues at its group's offsets; reset those",
+                "a group member cannot seek; reset the group's offsets instead (POST /v1/groups/GROUP/offsets/reset)",
             ));
         };
         let options = self.reader.options.clone();
@@ -169,7 +170,7 @@ impl Feed {
             return Err(ApiError::invalid(
                 "/to/offsets",
                 "not-subscribed",
-                "the subscription lacks one of the partitions",
+                "cannot seek: one of the partitions is not part of the subscription",
             ));
         }
         self.reader = Reader::new(options, logs, start.snapshot)?;
@@ -177,6 +178,8 @@ impl Feed {
         Ok(())
     }
 
+    /// Checks that the caller may still read everything in the subscription.
+    ///
     /// # Errors
     /// 401 `unauthenticated` or 403 `forbidden` if the caller may not read all of the subscription any more.
     pub(crate) fn check_permissions(&self) -> Result<(), ApiError> {
@@ -194,7 +197,8 @@ impl Feed {
         if let Origin::Group(member) = &mut self.origin { Some(member) } else { None }
     }
 
-    /// The position after the last frame. `needs_ack` is for members, as in [`Member::cursor`].
+    /// Returns the cursor from which the client can resume after the last frame. `needs_ack` says whether a group
+    /// member must acknowledge it; see [`Member::cursor`].
     pub(crate) fn cursor(&mut self, needs_ack: bool) -> String {
         match &mut self.origin {
             Origin::Group(member) => member.cursor(&self.reader, needs_ack),
@@ -207,7 +211,7 @@ impl Feed {
         }
     }
 
-    /// The next frame, within `credit`. An error ends the subscription.
+    /// Polls for the next frame that fits the client's flow control `credit`. An error ends the subscription.
     pub(crate) fn poll_frame(
         &mut self,
         context: &mut Context<'_>,
@@ -282,7 +286,7 @@ impl Feed {
                 (frames::encode(&AckedFrame { id, sub, cursor }, is_binary), id.map_or(Effect::None, Effect::Answered))
             }
             MemberEvent::Assign { epoch, add, revoke, deadline_ms } => {
-                // The rights may have changed since the logs were opened.
+                // The permissions may have changed since the logs were opened.
                 self.check_permissions()?;
                 self.make_room()?;
                 let add = add.iter().map(|(at, next)| PartitionPosition::new(at, *next)).collect();
@@ -292,7 +296,7 @@ impl Feed {
             }
         };
         if bytes.len() > self.framing.max_bytes {
-            let detail = format!("the member's partitions need a max_message_bytes of {} or more", bytes.len());
+            let detail = format!("the member's assignment needs max_message_bytes >= {} in hello", bytes.len());
             return Err(ApiError::invalid("", "too-many-partitions", detail));
         }
         Ok(Frame { bytes, cursor: String::new(), effect })
@@ -305,7 +309,7 @@ impl Drop for Feed {
     }
 }
 
-/// Waits until a topic has more partitions. They are read from their start.
+/// Waits until partitions are added to the topic. The new partitions are read from the beginning.
 async fn added_logs(gateway: Gateway, before: Arc<Topic>) -> Result<(Arc<Topic>, Vec<LogStart>), ApiError> {
     let topic = gateway.until_grown(&before).await?;
     let mut logs = Vec::new();

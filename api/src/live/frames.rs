@@ -1,5 +1,5 @@
-//! Frames as bytes: a JSON object or, in the binary protocol, its length (4 bytes, big-endian), the object, and record
-//! batches.
+//! Encodes the frames of live streams. A frame is a JSON object. In the binary protocol, the object is preceded by its
+//! length (4 bytes, big-endian) and followed by record batches.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -12,7 +12,7 @@ use crate::error::ApiError;
 use crate::records::json_text::put_integer;
 
 const LENGTH_BYTES: usize = 4;
-/// The size of a problem in a frame. A larger one loses its additional fields.
+/// The maximum size of the error in an `error` frame. A larger error is sent with only its standard fields.
 const PROBLEM_BYTES_MAX: usize = 16 << 10;
 
 fn begin(capacity: usize, is_binary: bool) -> Vec<u8> {
@@ -26,7 +26,7 @@ fn set_length(out: &mut [u8]) {
     out[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
 }
 
-/// A frame without records.
+/// Encodes a frame that has no records.
 pub(crate) fn encode(frame: &impl Serialize, is_binary: bool) -> Vec<u8> {
     let mut out = begin(128, is_binary);
     let _ = serde_json::to_writer(&mut out, frame); // Strings and numbers can always be written.
@@ -36,7 +36,7 @@ pub(crate) fn encode(frame: &impl Serialize, is_binary: bool) -> Vec<u8> {
     out
 }
 
-/// A frame whose JSON is in these parts.
+/// Builds a frame whose JSON is the concatenation of `parts`.
 pub(crate) fn of_json(parts: &[&[u8]], is_binary: bool) -> Vec<u8> {
     let mut out = begin(LENGTH_BYTES + parts.iter().map(|part| part.len()).sum::<usize>(), is_binary);
     parts.iter().for_each(|part| out.extend_from_slice(part));
@@ -46,13 +46,13 @@ pub(crate) fn of_json(parts: &[&[u8]], is_binary: bool) -> Vec<u8> {
     out
 }
 
-/// The object and the batches of a binary message; `None` if the length is wrong.
+/// Splits a binary message into its JSON object and its batches; `None` if the length prefix is invalid.
 pub(crate) fn split(message: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = message.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }
 
-/// The frame of a problem. The details of an internal fault go to the log.
+/// Builds an `error` frame. The details of an internal fault go to the log.
 pub(crate) fn error(error: &ApiError, request_id: &str, instance: &str) -> ErrorFrame {
     error.log(request_id, instance);
     let mut json = error.to_json(request_id, instance);
@@ -63,8 +63,8 @@ pub(crate) fn error(error: &ApiError, request_id: &str, instance: &str) -> Error
     ErrorFrame { id: None, sub: None, problem }
 }
 
-/// A [`RecordsFrame`](super::schemas::RecordsFrame). `sub` is the subscription's number on a socket, and `credit` is
-/// its credit before this frame.
+/// Encodes a [`RecordsFrame`](super::schemas::RecordsFrame). `sub` is the subscription's number on a WebSocket, and
+/// `credit` is its flow control credit before this frame.
 pub(super) fn records(
     delivery: &Delivery,
     at: &TopicPartition,

@@ -1,4 +1,5 @@
-//! Work that goes on while its owner waits for a slow client. Other readers may wait for the same work.
+//! Background work that keeps running while its subscription waits for a slow client, because other readers may be
+//! waiting for the same result.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,10 +11,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::ApiError;
 
-/// The pause before work is repeated for which the node had no memory.
+/// The delay before retrying work that failed for lack of memory.
 const OVERLOAD_PAUSE: Duration = Duration::from_millis(100);
 
-/// Work that gets a task only if it has to wait. It ends when it is dropped.
+/// A future that is spawned as a task only if it does not complete immediately. Dropping the job cancels it.
 pub(super) enum Job<T> {
     Idle,
     Done(Result<T, ApiError>),
@@ -39,7 +40,7 @@ impl<T: Send + 'static> Job<T> {
     }
 }
 
-/// Turns an overload into a pause and no result. A stream has no request that its client could repeat.
+/// On an overload error, waits briefly and returns `None`, because a stream has no request that the client could retry.
 pub(super) async fn pause_on_overload<T>(result: Result<Option<T>, ApiError>) -> Result<Option<T>, ApiError> {
     if result.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded) {
         tokio::time::sleep(OVERLOAD_PAUSE).await;

@@ -1,8 +1,8 @@
-//! The membership of a socket in a consumer group. The node sends the heartbeats, with the same calls and cursors as a
-//! client over HTTP.
+//! Consumer group membership for a WebSocket client. The node sends heartbeats on the client's behalf, using the same
+//! operations and cursors as an HTTP client.
 //!
-//! Heartbeats never commit and never confirm a revocation. Only the client's `ack` does: until then it may still
-//! process records of a partition that it has to give up.
+//! Heartbeats never commit offsets or confirm a revocation. Only the client's `ack` does, because until then the client
+//! may still be processing records from a revoked partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,24 +20,25 @@ use super::uncommitted::Uncommitted;
 use crate::error::ApiError;
 use crate::request::GroupMemberPath;
 
-/// What a member has to tell its client.
+/// A membership event to send to the client.
 pub(super) enum MemberEvent {
     Assign { epoch: i32, add: Vec<(TopicPartition, Offset)>, revoke: Vec<TopicPartition>, deadline_ms: Option<i32> },
     Acked { id: Option<u64>, cursor: String },
 }
 
-/// An answer of the coordinator, with the logs of the member's partitions.
+/// The coordinator's response, with the opened logs of the member's partitions.
 struct CoordinatorReply {
     member: GroupMember,
     logs: Vec<LogStart>,
 }
 
-/// Acknowledgements that one call commits. The last cursor covers the earlier ones.
+/// Client `ack` frames that are combined into one offset commit. Only the last one's positions need to be committed.
 struct Acks {
     ids: Vec<u64>,
     cursor: GroupCursor,
     text: String,
-    /// Whether only a transaction has asked for the call. It has its own answer.
+    /// True if only a transaction caused this commit. No `acked` frame is sent, as the transaction has its own
+    /// response.
     is_silent: bool,
 }
 
@@ -46,26 +47,26 @@ pub(crate) struct Member {
     pub(crate) path: Arc<GroupMemberPath>,
     pub(crate) uncommitted: Uncommitted,
     subscription: GroupSubscription,
-    /// The cursor of the coordinator's last answer; only its epoch and revocation are used. `None` before the first
-    /// `assign`.
+    /// The cursor from the coordinator's last response, kept for its member epoch and pending partition revocation.
+    /// `None` until the member has its first assignment.
     presented: Option<GroupCursor>,
-    /// The last positions in partitions that the member has to give up. The `ack` that confirms that also commits them.
+    /// The last positions in revoked partitions. The `ack` that confirms the revocation also commits these positions.
     pub(super) revoked: Vec<LogPosition>,
     call: Job<CoordinatorReply>,
     committing: Option<Acks>,
     waiting: Option<Acks>,
     events: VecDeque<MemberEvent>,
-    /// Since when the client has frames that it has not acknowledged, or since its last `ack` if that is later.
+    /// When the oldest unacknowledged frame was sent, or the time of the last `ack` if that is later.
     busy_since: Option<Instant>,
-    /// The cursor of the last of these frames.
+    /// The cursor of the last frame that needs an `ack`.
     last_sent: String,
     heard_at: Instant,
-    /// Whether the reader has a deleted topic, and waits for the next assignment.
+    /// Whether the reader must wait for the next assignment, for example because one of its topics was deleted.
     pub(super) is_stale: bool,
 }
 
 impl Member {
-    /// Continues after a join.
+    /// Creates the state of a member that has just joined.
     pub(crate) fn new(gateway: &Gateway, path: GroupMemberPath, joined: GroupMember) -> Self {
         Self {
             gateway: gateway.clone(),
@@ -89,17 +90,18 @@ impl Member {
         &self.path.group
     }
 
-    /// The time between two heartbeats, and between two pings.
+    /// The interval at which the node sends heartbeats for this group member and pings its client.
     pub(crate) fn interval(&self) -> Duration {
         millis(self.subscription.session_timeout_ms) / 3
     }
 
-    /// Notes a sign of life of the client.
+    /// Records that the client is alive.
     pub(crate) fn heard(&mut self, now: Instant) {
         self.heard_at = now;
     }
 
-    /// The cursor for a frame. With `needs_ack`, the client's time for processing runs from now on.
+    /// Encodes the member's positions as the cursor for a frame. With `needs_ack`, also starts the
+    /// `max_poll_interval_ms` timer, unless it is already running.
     pub(super) fn cursor(&mut self, reader: &Reader, needs_ack: bool) -> String {
         let cursor = self
             .presented
@@ -113,14 +115,15 @@ impl Member {
         text
     }
 
-    /// Commits the positions of a cursor.
+    /// Handles a client's `ack` frame by committing the offsets encoded in the cursor `text`.
     ///
     /// # Errors
     /// 400 `invalid-cursor`, 409 `transaction-conflict`.
     pub(crate) fn ack(&mut self, id: Option<u64>, text: String) -> Result<(), ApiError> {
         let cursor = self.path.read_cursor(&text)?;
         if self.uncommitted.is_passed(&cursor) {
-            let detail = "a transaction of earlier records is not committed: repeat it, or ack its cursor";
+            let detail = "cannot ack past an uncommitted transaction; retry the transaction, or ack its cursor to \
+                          skip its records";
             return Err(ApiError::new(ErrorCode::TransactionConflict, detail));
         }
 
@@ -131,7 +134,8 @@ impl Member {
         Ok(())
     }
 
-    /// Takes a cursor that a transaction has committed as an `ack`. Only a revocation still needs the coordinator.
+    /// Marks the records before `cursor` as acknowledged, after a transaction has committed their offsets. The group
+    /// coordinator is contacted only if a partition revocation has to be confirmed.
     pub(crate) fn ack_committed(&mut self, cursor: GroupCursor) {
         self.note_processed(&cursor);
         let is_waiting = self.waiting.as_ref().is_some_and(|acks| acks.cursor.covers(&cursor));
@@ -143,25 +147,25 @@ impl Member {
         }
     }
 
-    /// Notes that the records before `cursor` are done.
+    /// Notes that the client has processed the records before `cursor`.
     pub(crate) fn note_processed(&mut self, cursor: &GroupCursor) {
         let is_all = self.path.read_cursor(&self.last_sent).is_ok_and(|sent| cursor.covers(&sent));
         self.busy_since = self.busy_since.filter(|_| !is_all).map(|_| Instant::now());
         self.uncommitted.advance(cursor);
     }
 
-    /// The ids of the acknowledgements that have no answer yet.
+    /// The ids of the `ack` frames that have no response yet.
     pub(crate) fn unanswered(&self) -> Vec<u64> {
         let done =
             self.events.iter().filter_map(|event| if let MemberEvent::Acked { id, .. } = event { *id } else { None });
         done.chain(self.committing.iter().chain(&self.waiting).flat_map(|acks| acks.ids.iter().copied())).collect()
     }
 
-    /// Commits what the client has acknowledged. With `leaves`, the member then leaves its group; otherwise its session
-    /// timeout runs.
+    /// Commits the offsets that the client has acknowledged. With `leaves`, the member then leaves its group; otherwise
+    /// it stays until its session times out.
     ///
     /// # Errors
-    /// Those of a heartbeat and of leaving.
+    /// The heartbeat or the leave request failed.
     pub(crate) async fn finish(&mut self, leaves: bool) -> Result<Vec<(u64, String)>, ApiError> {
         self.call = Job::Idle;
         let GroupMemberPath { group, member } = &*self.path;
@@ -171,14 +175,15 @@ impl Member {
             acked.extend(self.unanswered().into_iter().map(|id| (id, acks.text.clone())));
         }
         if leaves {
-            // With its epoch, so that a client that has replaced this member stays.
+            // Pass the epoch, so that a client that has since replaced this member is not removed.
             let cursor = self.presented.as_ref().map(|presented| presented.at(std::iter::empty()));
             self.gateway.leave_group(group, member, cursor.as_ref(), false).await?;
         }
         Ok(acked)
     }
 
-    /// Calls the coordinator, and gives `reader` the member's partitions.
+    /// Polls for the next membership event. Meanwhile, sends group heartbeats and offset commits to the coordinator,
+    /// and applies the returned partition assignment to `reader`.
     pub(super) fn poll_next(
         &mut self,
         context: &mut Context<'_>,
@@ -191,7 +196,7 @@ impl Member {
             if self.committing.is_none()
                 && let Some(acks) = self.waiting.take()
             {
-                // This ends a waiting heartbeat. Each answer has the whole assignment, so no change is lost.
+                // This cancels a waiting heartbeat. No change is lost, because each response has the whole assignment.
                 self.start_call(acks.cursor.clone(), true, Duration::ZERO, Duration::ZERO);
                 self.committing = Some(acks);
             }
@@ -207,18 +212,18 @@ impl Member {
             Some(since) => (
                 since,
                 self.subscription.max_poll_interval_ms,
-                "the client has sent no ack within max_poll_interval_ms",
+                "the client sent no ack within max_poll_interval_ms; rejoin the group",
             ),
             None => (
                 self.heard_at,
                 self.subscription.session_timeout_ms,
-                "the client has answered no ping within session_timeout_ms",
+                "the client did not respond to a ping within session_timeout_ms; rejoin the group",
             ),
         };
         let Some(presented) = self.presented.as_ref().filter(|_| since.elapsed() <= millis(limit_ms)) else {
             return Err(ApiError::new(ErrorCode::UnknownMember, detail));
         };
-        // During a revocation the coordinator answers at once.
+        // During a revocation the coordinator responds immediately, so pause between heartbeats here.
         let pause = if presented.revocation().is_some() { self.interval() } else { Duration::ZERO };
         self.start_call(presented.at(reader.positions()).unconfirmed(), false, pause, self.interval());
         Ok(())
@@ -233,7 +238,8 @@ impl Member {
             }
             let member = gateway.heartbeat(&path.group, &path.member, &cursor, acknowledges, wait).await?;
             if !acknowledges && !member.gaps.is_empty() {
-                // A heartbeat does not wait while a position is deleted, and a reader without credit stays there.
+                // Avoid a busy loop: a heartbeat returns immediately while a position points to deleted records, and a
+                // reader without credit does not advance.
                 tokio::time::sleep(GAP_PAUSE).await;
             }
             open_logs(gateway, member).await
@@ -285,7 +291,7 @@ const GAP_PAUSE: Duration = Duration::from_millis(200);
 async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<CoordinatorReply, ApiError> {
     let mut logs = Vec::with_capacity(member.assignment.len());
     for at in &member.assignment {
-        // The next answer lacks a deleted topic.
+        // Skip a deleted topic. The coordinator's next response no longer includes it.
         let Some(topic) = gateway.topic(at.partition.topic.as_str()).ok().filter(|topic| topic.id == at.topic_id)
         else {
             continue;

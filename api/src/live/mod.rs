@@ -1,21 +1,22 @@
-//! Following logs as they are written. WebSocket, server-sent events and NDJSON share all of this.
+//! Live subscriptions, which stream records as they are written. WebSocket, server-sent events and NDJSON all use this
+//! module.
 //!
 //! ```text
 //!   log ─> chunk: encoded once ─> cache ─> reader: positions ─> feed: topic or group, cursor ─> frame ─> transport
 //! ```
 //!
-//! Nothing is pushed. A transport asks its feed for a frame when it can send one, so nothing waits for a slow client.
+//! A transport pulls a frame from its feed only when it can send one, so no frames queue up for a slow client.
 //!
 //! | file | subject |
 //! |---|---|
 //! | [`chunk`], [`cache`] | encoded records, shared by readers |
 //! | [`start`] | where a subscription begins |
-//! | [`reader`], [`snapshot`] | reading partitions in turn; the latest record of each key |
+//! | [`reader`], [`snapshot`] | reading partitions round-robin; the latest record of each key |
 //! | [`part`] | the position in one partition |
-//! | [`member`], [`uncommitted`] | the membership of a socket in a group; what its transactions have left |
+//! | [`member`], [`uncommitted`] | group membership over WebSocket; records whose transactions have not committed |
 //! | [`feed`] | one subscription |
-//! | [`frames`], [`schemas`] | what the node sends |
-//! | [`job`] | work that does not depend on a client's pace |
+//! | [`frames`], [`schemas`] | the frames that the node sends |
+//! | [`job`] | background work that a slow client cannot delay |
 
 pub(crate) mod cache;
 pub(crate) mod chunk;

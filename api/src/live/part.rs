@@ -1,4 +1,4 @@
-//! The position of a reader in one partition, and the gaps that it meets there.
+//! Tracks a reader's position in one partition, and detects gaps caused by retention, truncation or compaction.
 
 use std::sync::Arc;
 
@@ -11,21 +11,23 @@ use super::start::LogStart;
 pub(super) struct PartitionReader {
     pub(super) source: Arc<Source>,
     pub(super) next: Offset,
-    /// As [`LogPosition::tombstone_horizon`].
+    /// If compaction removes tombstones below this offset, the reader is not told of a gap, because it does not need
+    /// them.
     pub(super) tombstone_horizon: Offset,
-    /// The last stable offset at the reader's start.
+    /// The last stable offset when the reader started. The reader has caught up when it reaches this offset.
     pub(super) target: Offset,
-    /// Whether the leader knew the end of its log when the target was set.
+    /// Whether `target`, the offset to catch up to, is final. It is not while records above the high watermark may have
+    /// been acknowledged by an earlier leader.
     is_target_final: bool,
-    /// As [`LogStart::rewound_from`].
+    /// The reader's previous position, if the log was truncated below it and the client has not been told yet.
     rewound_from: Option<LogPosition>,
-    /// As [`LogStart::awaited`].
+    /// The position to resume from once the partition's log becomes available.
     awaited: Option<LogPosition>,
     pub(super) is_queued: bool,
 }
 
 impl PartitionReader {
-    /// A partition that is in the queue of its reader.
+    /// Creates a subscription's read state for one partition, marked as being in the reader's round-robin queue.
     pub(super) fn new(source: Arc<Source>, start: LogStart) -> Result<Self, Error> {
         let LogStart { log, next, tombstone_horizon, rewound_from, awaited } = start;
         let is_target_final = log.known_end().is_some();
@@ -33,21 +35,22 @@ impl PartitionReader {
         Ok(Self { source, next, tombstone_horizon, target, is_target_final, rewound_from, awaited, is_queued: true })
     }
 
-    /// A rewound partition keeps the client's position until the gap is reported. So a client that reconnects before
-    /// that gets the gap.
+    /// The position for the cursor. After a log truncation it stays at the client's old position until the gap is
+    /// reported, so a client that reconnects in the meantime still learns of the gap.
     pub(super) fn position(&self) -> LogPosition {
         let current =
             || LogPosition { tombstone_horizon: self.tombstone_horizon, ..self.source.log.position(self.next) };
         self.awaited.or(self.rewound_from).unwrap_or_else(current)
     }
 
-    /// The start with which another reader continues here.
+    /// Returns the start position from which a new reader can take over.
     pub(super) fn restart(&self) -> LogStart {
         let Self { next, tombstone_horizon, rewound_from, awaited, .. } = *self;
         LogStart { log: self.source.log.clone(), next, tombstone_horizon, rewound_from, awaited }
     }
 
-    /// Whether the partition has its place in its log. It gets one when the log is known.
+    /// Returns whether the reader knows its start offset. If it was waiting for the partition's log to become
+    /// available, this first tries again to resolve the saved position, `awaited`.
     pub(super) fn is_placed(&mut self) -> Result<bool, Error> {
         if let Some(position) = self.awaited {
             *self = Self::new(Arc::clone(&self.source), LogStart::resumed(self.source.log.clone(), position)?)?;
@@ -55,7 +58,7 @@ impl PartitionReader {
         Ok(self.awaited.is_none())
     }
 
-    /// Whether all records are read that were acknowledged before the reader's start.
+    /// Whether the reader has read all records that were acknowledged before it started.
     pub(super) fn is_caught_up(&mut self) -> bool {
         if !self.is_target_final
             && let Some(end) = self.source.log.known_end()
@@ -66,7 +69,8 @@ impl PartitionReader {
         self.is_target_final && self.next >= self.target && self.awaited.or(self.rewound_from).is_none()
     }
 
-    /// Passes the next gap, if there is one. A reader without `has_values` misses no tombstone.
+    /// Detects and skips records lost to retention, truncation or compaction, and returns the gap to report. Removed
+    /// tombstones are reported only with `has_values`, which means that the client may hold the deleted values.
     pub(super) fn take_gap(&mut self, log_start: Offset, has_values: bool) -> Result<Option<Gap>, Error> {
         let log = &self.source.log;
         let gap = |from, to, reason| Gap { partition: log.id().clone(), from, to, reason };

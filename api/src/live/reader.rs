@@ -1,4 +1,4 @@
-//! Reads partitions in turn. A reader has a position in each partition and holds no records.
+//! Reads a subscription's partitions round-robin. A reader keeps a position in each partition and buffers no records.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,52 +20,51 @@ use super::start::LogStart;
 use crate::error::ApiError;
 use crate::filter::{Filter, FilterCounts};
 
-/// How often a filter that finds nothing reports its progress, at most.
+/// The minimum interval between the empty frames that advance a subscriber's position while its filter matches nothing.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-/// Bytes of records in a frame, unless one record is larger.
+/// The maximum bytes of records in a frame, unless a single record is larger.
 const FRAME_BYTES: u64 = 256 << 10;
 
-/// What a subscription reads, and the node that it reads from.
+/// A subscription's record format and filter, and the handles through which it reads the logs.
 #[derive(Clone)]
 pub(crate) struct ReadOptions {
     pub(crate) gateway: Gateway,
     pub(crate) cache: Arc<LiveCache>,
     pub(crate) format: Format,
     pub(crate) filter: Option<Arc<Filter>>,
-    /// Batches with these codecs can be sent as they are stored.
+    /// The compression codecs that the client accepts. Batches that use them can be sent as stored.
     pub(crate) accepted: Vec<Codec>,
 }
 
-/// What a reader has for its client.
+/// The next thing that a reader has to report to its client.
 pub(super) enum Event {
     Records(Delivery),
     Gap(Gap),
-    /// The reader has reached the ends that the partitions had at its start.
+    /// The reader has reached the end offsets that the partitions had when it started.
     CaughtUp,
-    /// The next record needs a credit of so many bytes.
+    /// The reader is blocked until the client's flow control credit reaches the next record's size, given in bytes.
     Starved(u64),
 }
 
 /// The records of one frame.
 pub(super) struct Delivery {
-    /// An index of [`Reader::log`].
+    /// The index of the records' partition within the subscription, as passed to [`Reader::log`].
     pub(super) part: usize,
     pub(super) runs: Vec<ChunkRun>,
-    /// In place of runs: a record that fits into no frame.
+    /// A record that is too large for any frame, and is sent as a stub. The frame then has no other records.
     pub(super) omitted: Option<Omitted>,
     pub(super) cost: Credit,
     pub(super) next: Offset,
     pub(super) last_stable: Offset,
-    /// What a filter has seen since the last frame.
+    /// How many records the filter has evaluated since the previous frame; `None` without a filter.
     pub(super) tally: Option<FilterCounts>,
 }
 
-/// Frames that are made without a pause, and written together. They share one look at the log, as the records of one
-/// frame do.
+/// Caches the check of a log's readable offsets, so that frames built for the same network write do not repeat it.
 #[derive(Default)]
 pub(crate) struct Round(Option<CheckedChunk>);
 
-/// A chunk whose `offsets` have no gap before them, and can be read.
+/// Encoded records whose `offsets` were just verified to be readable, so the next frame can skip that check.
 struct CheckedChunk {
     source: Arc<Source>,
     chunk: Arc<Chunk>,
@@ -73,7 +72,7 @@ struct CheckedChunk {
     last_stable: Offset,
 }
 
-/// A run, and the chunk that has its records.
+/// Consecutive records selected for a frame (`run`), and the buffer that holds their encoded bytes (`chunk`).
 pub(super) struct ChunkRun {
     pub(super) chunk: Arc<Chunk>,
     pub(super) run: Run,
@@ -85,14 +84,15 @@ pub(super) struct Omitted {
     pub(super) bytes: u64,
 }
 
-/// A partition whose progress is not reported yet.
+/// A partition in which the filter has skipped records, and whose new position the client has not been sent yet.
 struct PendingProgress {
     part: usize,
-    /// The end of [`PROGRESS_INTERVAL`].
+    /// Fires when the next empty frame with the client's new position is due, [`PROGRESS_INTERVAL`] after the previous
+    /// frame.
     timer: Pin<Box<Sleep>>,
 }
 
-/// The result of a job for the partition whose turn it is.
+/// The result of a background load for the current partition.
 enum Loaded {
     Chunk(Arc<Chunk>),
     Index(LatestOffsets),
@@ -102,10 +102,10 @@ pub(super) struct Reader {
     pub(super) options: ReadOptions,
     parts: Vec<PartitionReader>,
     changes: LogChanges,
-    /// Partitions that may have records. It is the first one's turn.
+    /// Partitions that may have unread records. The first is read next.
     queue: VecDeque<usize>,
     snapshot: Option<Snapshot>,
-    /// The first partition that may be below its target; `None` after [`Event::CaughtUp`].
+    /// The index of the first partition that may not have caught up yet; `None` once all have.
     behind: Option<usize>,
     job: Job<Option<Loaded>>,
     tally: FilterCounts,
@@ -132,7 +132,7 @@ impl Reader {
     }
 
     pub(super) fn add(&mut self, start: LogStart) -> Result<(), ApiError> {
-        // A shared source may have another handle of the log. Only that one stays open.
+        // A shared source may have its own handle to the log. Only the source's handle stays open.
         let part = PartitionReader::new(self.source(start.log.clone(), None), start)?;
         self.changes.add(self.parts.len(), &part.source.log);
         self.queue.push_back(self.parts.len());
@@ -154,7 +154,7 @@ impl Reader {
         self.parts.iter().map(PartitionReader::position)
     }
 
-    /// The start with which another reader continues this one in a partition.
+    /// Returns the start position from which a new reader can take over a partition.
     pub(super) fn restart(&self, part: usize) -> LogStart {
         self.parts[part].restart()
     }
@@ -163,8 +163,8 @@ impl Reader {
         self.snapshot.is_some()
     }
 
-    /// The next event. Records stay within `credit`, and within `room` bytes. Without credit for a record, no log is
-    /// read or watched.
+    /// Polls for the next event to send to the client. Records must fit the flow control `credit` and the `room` bytes
+    /// of one frame. While the client has no credit, no log is read or watched.
     pub(super) fn poll_next(
         &mut self,
         context: &mut Context<'_>,
@@ -206,7 +206,7 @@ impl Reader {
             {
                 return Poll::Ready(Ok(Event::Gap(gap)));
             }
-            // A reader without credit takes no list of offsets.
+            // A reader without credit does not load the snapshot's list of offsets.
             let needs_credit = part.next < readable.start || credit.records == 0 && part.next < part.target;
             if !needs_credit && !self.prepare_snapshot() {
                 continue;
@@ -233,13 +233,14 @@ impl Reader {
         }
     }
 
-    /// Whether the next frame of a partition begins in `checked`. A partition that catches up may owe its event first.
+    /// Whether the partition's next offset is in the already verified range `checked`. Always false while the reader is
+    /// catching up, because `CaughtUp` may have to be sent first.
     fn goes_on_in(&self, part: usize, checked: &CheckedChunk) -> bool {
         let PartitionReader { source, next, .. } = &self.parts[part];
         self.behind.is_none() && Arc::ptr_eq(source, &checked.source) && checked.offsets.contains(next)
     }
 
-    /// A filter that finds nothing must not keep the thread.
+    /// Yields to the runtime if there is no event, so that a filter that matches nothing cannot monopolize the thread.
     fn or_yield(event: Option<Event>, context: &Context<'_>) -> Poll<Result<Event, ApiError>> {
         if event.is_none() {
             context.waker().wake_by_ref();
@@ -247,7 +248,8 @@ impl Reader {
         event.map_or(Poll::Pending, |event| Poll::Ready(Ok(event)))
     }
 
-    /// Begins to load the next records of a partition. If it loses its leader meanwhile, the others do not wait for it.
+    /// Starts loading a partition's next records. If the partition loses its leader meanwhile, the other partitions do
+    /// not wait for it.
     fn load(&mut self, part: usize) {
         let source = Arc::clone(self.source_of(part));
         let gateway = self.options.gateway.clone();
@@ -262,14 +264,14 @@ impl Reader {
         });
     }
 
-    /// Takes the first partition out of the queue until its log changes.
+    /// Removes the current partition from the round-robin order until its log changes.
     fn skip_turn(&mut self) {
         if let Some(index) = self.queue.pop_front() {
             self.parts[index].is_queued = false;
         }
     }
 
-    /// Reports the last progress of a filter, although no more records come.
+    /// When no more records arrive, emits an empty frame that advances the client past records that the filter skipped.
     fn poll_progress(&mut self, context: &mut Context<'_>, credit: Credit) -> Poll<Result<Event, ApiError>> {
         let Some(PendingProgress { part, timer }) = self.unreported.as_mut().filter(|_| credit.records > 0) else {
             return Poll::Pending;
@@ -300,7 +302,8 @@ impl Reader {
         Poll::Ready(Ok(None))
     }
 
-    /// Ends the snapshot and reports [`Event::CaughtUp`], when it is time for that.
+    /// Reports [`Event::CaughtUp`] once every partition has been read up to where it ended when the reader started.
+    /// Also ends the snapshot phase (the latest record of each key) after its last partition.
     fn catch_up(&mut self) -> Result<Option<Event>, ApiError> {
         self.snapshot.take_if(|snapshot| snapshot.part == self.parts.len());
         let Some(behind) = self.behind.as_mut().filter(|_| self.snapshot.is_none()) else { return Ok(None) };
@@ -333,7 +336,9 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns whether the partition can be read now.
+    /// Prepares the next read of a subscription that starts with a snapshot (the latest record of each key). Returns
+    /// false if the partition's snapshot is complete, or if its next section must first be scanned for each key's
+    /// latest offset, which this starts in the background. Without a snapshot, returns true.
     fn prepare_snapshot(&mut self) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
         let part = &mut self.parts[snapshot.part];
@@ -357,7 +362,7 @@ impl Reader {
             .map_or(&self.parts[part].source, |window| &window.source)
     }
 
-    /// Moves the first partition to the end of the queue, or out of it if it has reached `last_stable`.
+    /// Moves the current partition to the back of the round-robin order, or removes it if it has reached `last_stable`.
     fn end_turn(&mut self, last_stable: Offset) {
         if self.snapshot.is_none()
             && let Some(index) = self.queue.pop_front()
@@ -368,8 +373,8 @@ impl Reader {
         }
     }
 
-    /// Takes the records of a frame from `first` and from the cached chunks after it. `None` if there is nothing to
-    /// report yet.
+    /// Fills one frame with encoded records, from `first` and then from the cache. Returns `None` if there is nothing
+    /// to send yet.
     fn take(
         &mut self,
         index: usize,
@@ -417,7 +422,8 @@ impl Reader {
             window.found += self.tally.scanned - scanned_before;
         }
         if starved.is_some() {
-            // The partition keeps its turn. Otherwise small records of other partitions could take all credit for ever.
+            // The partition stays first in the queue. Otherwise small records from other partitions could use up the
+            // credit forever.
             return starved;
         }
         self.end_turn(last_stable);
@@ -432,7 +438,7 @@ impl Reader {
         Some(Event::Records(Delivery { runs, omitted, cost, ..self.delivery(index, last_stable) }))
     }
 
-    /// A frame without records.
+    /// Creates the contents of a frame with the partition's position and filter statistics, but no records.
     fn delivery(&mut self, part: usize, last_stable: Offset) -> Delivery {
         let tally = Some(std::mem::take(&mut self.tally)).filter(|_| self.options.filter.is_some());
         let next = self.parts[part].next;

@@ -1,4 +1,4 @@
-//! The frames that the node sends. Each is an object whose `op` names its kind.
+//! The frames that the node sends on live streams. Each frame is a JSON object whose `op` field gives its type.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -9,7 +9,7 @@ use crate::schemas::groups::{PartitionName, PartitionPosition};
 use crate::schemas::offsets::ProduceResult;
 use crate::schemas::problem::Problem;
 
-/// The answer to `hello`.
+/// The node's response to `hello`, the client's first frame on a WebSocket.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "ready")]
 pub struct ReadyFrame {
@@ -17,9 +17,9 @@ pub struct ReadyFrame {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<u64>,
-    /// The socket's id in the node's log.
+    /// The id that identifies this WebSocket in the node's log messages.
     pub(crate) session: String,
-    /// The longest time between two pings of the node, in ms.
+    /// The maximum interval between the node's pings, in ms.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) ping_ms: u64,
     pub(crate) limits: LiveLimits,
@@ -28,21 +28,21 @@ pub struct ReadyFrame {
 /// The limits of a socket.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LiveLimits {
-    /// The size of a message from the client.
+    /// The maximum size of a message from the client, in bytes.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) max_frame_bytes: usize,
-    /// The size of a message from the node.
+    /// The maximum size of a message from the node, in bytes.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) max_message_bytes: usize,
-    /// Subscriptions at a time.
+    /// The maximum number of concurrent subscriptions.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) max_subs: usize,
-    /// Requests without an answer at a time.
+    /// The maximum number of requests that may await a response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) in_flight: usize,
 }
 
-/// A request has succeeded. It is also the first frame of a stream over HTTP.
+/// Reports that a request succeeded. This is also the first frame of a stream over HTTP.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "ok")]
 pub struct OkFrame {
@@ -50,11 +50,11 @@ pub struct OkFrame {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<u64>,
-    /// The subscription. Only on a socket.
+    /// The number that the client chose for the subscription. WebSocket only.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sub: Option<u32>,
-    /// After `subscribe` and `seek`: where the subscription begins.
+    /// After `subscribe` and `seek`: the position at which the subscription starts.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cursor: Option<String>,
@@ -64,45 +64,45 @@ pub struct OkFrame {
 #[derive(Debug, ToSchema)]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub struct RecordsFrame {
-    /// The subscription. Only on a socket.
+    /// The number that the client chose for the subscription. WebSocket only.
     #[schema(nullable = false)]
     sub: Option<u32>,
     /// The topic.
     topic: String,
     /// The partition.
     partition: u32,
-    /// The records, ordered by offset. The binary protocol has this field only for an omitted record.
+    /// The records, ordered by offset. The binary protocol sends record batches instead, and uses this field only for
+    /// the stub of a record that is too large to send.
     records: Vec<FetchedRecord>,
     /// The offset after the records.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The end of the partition. While a transaction is open, this is its first offset.
+    /// The partition's high watermark or, while a transaction is open, the transaction's first offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
-    /// The position after this frame.
+    /// The cursor for resuming after this frame.
     cursor: String,
-    /// The size of the encoded records, which was taken from the credit. Only on a socket.
+    /// The size of the encoded records, which was deducted from the flow control credit. WebSocket only.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     bytes: Option<u64>,
     #[schema(value_type = LiveCreditLeft, required = false)]
     credit_left: Option<LiveCreditLeft>,
-    /// With a filter: the number of records that it has seen since the last frame, in all partitions.
+    /// With a filter: the number of records scanned since the previous frame, across all partitions.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is
-    /// missing.
+    /// With a filter: the number of records for which the expression failed, for example because a field is missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
 }
 
-/// The credit of a subscription after a frame.
+/// The flow control credit that a subscription has left after a frame.
 #[derive(Debug, ToSchema)]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub(crate) struct LiveCreditLeft {
-    /// Records.
+    /// The number of records that the node may still send.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: u64,
-    /// Bytes.
+    /// The number of bytes that the node may still send.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     bytes: u64,
 }
@@ -111,20 +111,20 @@ pub(crate) struct LiveCreditLeft {
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "caught_up")]
 pub struct CaughtUpFrame {
-    /// The subscription. Only on a socket.
+    /// The number that the client chose for the subscription. WebSocket only.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sub: Option<u32>,
-    /// The position after this frame.
+    /// The cursor for resuming after this frame.
     pub(crate) cursor: String,
 }
 
-/// The log has changed in a way that concerns this reader. A client that keeps a map of keys begins again with
-/// `at=state`.
+/// Reports that retention, truncation or compaction removed records that affect this subscription. A client that keeps
+/// the latest value of each key should start over with `at=state`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "gap")]
 pub struct GapFrame {
-    /// The subscription. Only on a socket.
+    /// The number that the client chose for the subscription. WebSocket only.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sub: Option<u32>,
@@ -132,54 +132,56 @@ pub struct GapFrame {
     pub(crate) topic: String,
     /// The partition.
     pub(crate) partition: u32,
-    /// The offset that was next.
+    /// The offset that the subscription would have read next.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) from: u64,
     /// The offset at which the subscription continues.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) to: u64,
-    /// `retention`: the records between were deleted unread, by retention or a trim. `truncation`: `to` is below
-    /// `from`, because the log has lost records that were already sent. Other records get their offsets. `compaction`:
-    /// tombstones after `from` were removed unread, and `to` equals `from`. Later versions may add reasons.
+    /// `retention`: retention or a trim deleted the records between `from` and `to` before they were read.
+    /// `truncation`: the log lost records that were already sent, so `to` is below `from` and new records reuse those
+    /// offsets. `compaction`: tombstones after `from` were removed before they were read, and `to` equals `from`. Later
+    /// versions may add reasons.
     #[schema(value_type = String)]
     pub(crate) reason: &'static str,
-    /// The position after this frame.
+    /// The cursor for resuming after this frame.
     pub(crate) cursor: String,
 }
 
-/// The next record is larger than any credit that the subscription has had. It waits for more.
+/// Tells the client that the next record is larger than its flow control credit has ever been. Delivery waits until the
+/// client grants more bytes with a `credit` frame.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "credit_needed")]
 pub struct CreditNeededFrame {
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(crate) sub: u32,
-    /// The credit that the record needs.
+    /// The flow control credit that is needed to send the next record, in bytes.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) bytes: u64,
 }
 
-/// The partitions of a member have changed. The client acknowledges the cursor when it has processed all earlier
-/// frames. Only then other members get the revoked partitions.
+/// The member's assignment has changed. Acknowledge this frame's cursor after processing all earlier frames; only then
+/// are the revoked partitions given to other members.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "assign")]
 pub struct AssignFrame {
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(crate) sub: u32,
     /// The member's epoch.
     pub(crate) epoch: i32,
-    /// New partitions. The first frame after a join has all.
+    /// Newly assigned partitions. The first frame after a join lists the whole assignment.
     pub(crate) add: Vec<PartitionPosition>,
-    /// Partitions of which no more records follow.
+    /// Revoked partitions. No more records are sent from them.
     pub(crate) revoke: Vec<PartitionName>,
-    /// The time for the `ack`, in ms, if the group waits for it.
+    /// The time within which the client must send `ack`, in ms. Present only if the group is waiting for the `ack`.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deadline_ms: Option<i32>,
-    /// The position after this frame.
+    /// The cursor for resuming after this frame.
     pub(crate) cursor: String,
 }
 
-/// Offsets are committed. Several `ack` frames without an `id` can share one answer.
+/// Confirms that offsets were committed. Several `ack` frames without an `id` can share one response.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "acked")]
 pub struct AckedFrame {
@@ -187,13 +189,13 @@ pub struct AckedFrame {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<u64>,
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(crate) sub: u32,
-    /// The committed cursor: that of the `ack`, or of a later one.
+    /// The committed cursor, which comes from this `ack` or a later one.
     pub(crate) cursor: String,
 }
 
-/// All records of a `produce` are written.
+/// Confirms that all records of a `produce` were written.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "produced")]
 pub struct ProducedFrame {
@@ -209,7 +211,7 @@ pub struct ProducedFrame {
     /// The durability that the request waited for: `none`, `leader`, `replicated` or `fsync`.
     #[schema(value_type = String)]
     pub(crate) durability: &'static str,
-    /// Whether an earlier request has written the records.
+    /// Whether this was a retry whose records an earlier request had already written.
     pub(crate) duplicate: bool,
     /// The producer's next sequence.
     #[schema(nullable = false)]
@@ -217,7 +219,8 @@ pub struct ProducedFrame {
     pub(crate) next_seq: Option<i32>,
 }
 
-/// A request has failed, or a subscription has ended. Without `id` and `sub`, a close can follow.
+/// Reports that a request failed or a subscription ended. If both `id` and `sub` are absent, the node may close the
+/// connection next.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "error")]
 pub struct ErrorFrame {
@@ -225,7 +228,7 @@ pub struct ErrorFrame {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<u64>,
-    /// The subscription that has ended, or did not begin.
+    /// The subscription that ended or could not be started.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sub: Option<u32>,
@@ -233,7 +236,7 @@ pub struct ErrorFrame {
     pub(crate) problem: Box<RawValue>,
 }
 
-/// A sign of life. Pages cannot see the pings of the WebSocket protocol.
+/// A keep-alive. It is a frame of its own because web pages cannot see WebSocket protocol pings.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "ping")]
 pub struct PingFrame {
@@ -242,31 +245,32 @@ pub struct PingFrame {
     pub(crate) t: i64,
 }
 
-/// The answer to a client's `ping`.
+/// The response to a client's `ping`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "pong")]
 pub struct PongFrame {
-    /// The `t` of the ping.
+    /// The value `t` from the client's `ping`, echoed unchanged.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) t: Option<i64>,
 }
 
-/// The node is stopping. The client connects again and continues with its cursors.
+/// The node is shutting down. Reconnect and resume from the last cursors.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "reconnect")]
 pub struct ReconnectFrame {
-    /// The time to wait before that, in ms.
+    /// The time to wait before reconnecting, in ms.
     pub(crate) after_ms: u32,
-    /// `draining`.
+    /// Why the client should reconnect: `draining`, which means that the node is shutting down.
     #[schema(value_type = String)]
     pub(crate) reason: &'static str,
 }
 
-/// The socket's credential expires soon. The client sends `auth`; otherwise the socket closes with 4401.
+/// The socket's credential expires soon. Send `auth` with a new token, or the socket closes with code 4401.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "token_expiring")]
 pub struct TokenExpiringFrame {
-    /// The time that is left, in ms: a minute, or half of the time that the credential had.
+    /// The time until the credential expires, in ms: one minute, or half of the time that the credential had left when
+    /// it was presented, whichever is shorter.
     pub(crate) in_ms: u32,
 }

@@ -1,7 +1,7 @@
-//! The first phase of `at=state`: in one partition after the other, a reader gets only the latest record of each key.
+//! The snapshot phase of `at=state`, which sends only the latest record of each key, one partition at a time.
 //!
-//! The records come in the order of their offsets, so an offset is still the whole position. A reader that may already
-//! have a key also gets that key's tombstone.
+//! Records are sent in offset order, so an offset is enough to resume. A client that may already have received a key
+//! also gets that key's tombstone.
 
 use std::sync::Arc;
 
@@ -10,28 +10,28 @@ use tidegate_types::Offset;
 
 use super::cache::Source;
 
-/// How far the phase is.
+/// The progress of a subscription's snapshot phase, which sends the latest record of each key before any new records.
 pub(super) struct Snapshot {
     /// The index of the partition that is being read.
     pub(super) part: usize,
-    /// Whether the reader has continued from a cursor.
+    /// Whether the client is resuming an interrupted snapshot, and so may already have some values.
     is_resumed: bool,
     pub(super) window: Option<Window>,
 }
 
-/// The part of a log that one index covers.
+/// The section of a log that the snapshot is currently sending, with the offset of each key's latest record.
 pub(super) struct Window {
     pub(super) latest: Arc<LatestOffsets>,
     pub(super) source: Arc<Source>,
-    /// How many of the records were found in the log so far.
+    /// How many of the offsets in `latest` were found in the log so far. Used to detect concurrent compaction.
     pub(super) found: u64,
 }
 
-/// What the reader does next.
+/// The reader's next action while it sends the latest record of each key.
 pub(super) enum SnapshotStep {
-    /// Get the next window.
+    /// Find the latest offset of each key in the next section of the log.
     Index { with_tombstones: bool },
-    /// Read the window.
+    /// Read the next record that is the latest for its key.
     Read,
     /// Go on with the next partition.
     NextPartition,
@@ -42,7 +42,7 @@ impl Snapshot {
         Self { part: 0, is_resumed, window: None }
     }
 
-    /// Whether the reader may have values of the partition that is being read.
+    /// Whether the client may already have received values from the current partition.
     pub(super) fn has_values(&self, next: Offset) -> bool {
         self.window.is_some() || self.is_resumed && next > Offset::ZERO
     }
@@ -56,7 +56,7 @@ impl Snapshot {
             if wanted.is_some() {
                 return SnapshotStep::Read;
             }
-            // Compaction has removed a record, so a later one has its key.
+            // If compaction removed an indexed record, a later record has the same key and must still be read.
             is_incomplete = *found < latest.offsets.len() as u64;
         }
         if *next < target || is_incomplete {

@@ -1,4 +1,4 @@
-//! Where a subscription to a topic begins.
+//! Resolves the start position of a topic subscription to an offset in each partition.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use super::snapshot::Snapshot;
 use crate::error::ApiError;
 
-/// A place in all partitions.
+/// A named start position that applies to all partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum NamedStart {
@@ -24,26 +24,26 @@ pub(crate) enum NamedStart {
     State,
 }
 
-/// Where a subscription begins: at most one of the fields. The default is `"at": "latest"`.
+/// Where a subscription starts. Set at most one field. The default is `"at": "latest"`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(example = json!({"at": "earliest"}))]
 pub(crate) struct LiveStart {
     /// `earliest`, `latest` for only new records, or `state` for the latest record of each key and then new records.
     #[schema(value_type = Option<String>, nullable = false, pattern = "^(earliest|latest|state)$")]
     pub(crate) at: Option<NamedStart>,
-    /// After the frame that had this cursor, in the partitions of that subscription.
+    /// Resume after the frame that carried this cursor, with the same partitions as that subscription.
     #[schema(nullable = false)]
     pub(crate) cursor: Option<String>,
-    /// At this offset in each partition.
+    /// Start at this offset in each partition.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) offset: Option<u64>,
-    /// At these offsets, and only in these partitions.
+    /// Start at these offsets, and read only these partitions.
     #[schema(nullable = false, min_items = 1)]
     pub(crate) offsets: Option<Vec<LiveOffset>>,
-    /// At the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    /// Start at the first record at or after this timestamp, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) timestamp: Option<i64>,
-    /// This number of records before the end of each partition.
+    /// Start this many records before the end of each partition.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) tail: Option<u64>,
 }
@@ -63,11 +63,12 @@ pub(crate) struct LiveOffset {
 pub(super) struct LogStart {
     pub(super) log: LogHandle,
     pub(super) next: Offset,
-    /// As [`LogPosition::tombstone_horizon`].
+    /// If compaction removes tombstones below this offset, the reader is not told of a gap, because it does not need
+    /// them.
     pub(super) tombstone_horizon: Offset,
-    /// Where the reader was, if the log has lost its end since.
+    /// The reader's previous position, if the log has since been truncated below it.
     pub(super) rewound_from: Option<LogPosition>,
-    /// Where the reader was, if the log is not known yet. `next` then means nothing.
+    /// The position to resume from once the log becomes available. While this is set, `next` is meaningless.
     pub(super) awaited: Option<LogPosition>,
 }
 
@@ -77,7 +78,8 @@ impl LogStart {
         Self { log, next, tombstone_horizon, rewound_from: None, awaited: None }
     }
 
-    /// The start of a reader that was at `position`. The offset [`Offset::MAX`] stands for the end of its epoch.
+    /// Resumes a reader from `position`. The offset [`Offset::MAX`] marks a reader that asked for `latest` while the
+    /// partition had no leader.
     ///
     /// # Errors
     /// As [`LogHandle::resume_at`].
@@ -90,8 +92,8 @@ impl LogStart {
         Ok(Self { rewound_from, tombstone_horizon: position.tombstone_horizon, ..Self::at(log, next) })
     }
 
-    /// Opens a partition. With `may_await`, one without a leader is opened too, if its position needs no look at its
-    /// records.
+    /// Opens a partition for a subscription. With `may_await`, a leaderless partition is opened too, unless `from` is a
+    /// timestamp or a number of records before the end, which cannot be resolved without the log.
     async fn open(
         gateway: &Gateway,
         topic: &Topic,
@@ -126,7 +128,7 @@ enum StartPoint {
     Start(StartPosition),
 }
 
-/// A resolved [`LiveStart`].
+/// A subscription's requested start ([`LiveStart`]), resolved to an offset in each partition.
 pub(super) struct TopicStart {
     pub(super) topic: Arc<Topic>,
     /// Whether partitions that are added later belong to the subscription.
@@ -136,14 +138,18 @@ pub(super) struct TopicStart {
     pub(super) restore_gaps: RestoreGaps,
 }
 
-/// The gaps of a cursor from before a restore. They come before all records.
+/// The missing offset ranges to report to a client whose position predates the topic's restore from a backup. They are
+/// sent before any records.
 #[derive(Default)]
 pub(super) struct RestoreGaps {
     pub(super) unsent: VecDeque<Gap>,
-    /// The client's cursor. Frames have it until the last gap is sent, so a client that reconnects misses none.
+    /// The position from which the client resumed. Frames keep this cursor until all missing offset ranges have been
+    /// reported, so that a client that reconnects in between still learns of them.
     pub(super) cursor: String,
 }
 
+/// Decodes the cursor with which a client resumes reading `topic`.
+///
 /// # Errors
 /// 400 `invalid-cursor`, 503 `topic-restoring`.
 pub(crate) fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Result<ResumedCursor, ApiError> {
@@ -167,17 +173,17 @@ impl LiveStart {
             return Err(ApiError::invalid(
                 "",
                 "at-most-one-of",
-                "at most one of at, cursor, offset, offsets, timestamp and tail is given",
+                "specify at most one of at, cursor, offset, offsets, timestamp and tail",
             ));
         }
         Ok(plain.into_iter().flatten().next())
     }
 
-    /// Opens the partitions: those of `cursor` or `offsets`, else those in `chosen`, else all.
+    /// Opens the partitions named by `cursor` or `offsets`, otherwise the partitions in `chosen`, otherwise all.
     ///
     /// # Errors
-    /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or why a
-    /// partition is closed.
+    /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or the
+    /// error from opening a partition's log.
     pub(super) async fn resolve(
         self,
         gateway: &Gateway,
@@ -203,17 +209,17 @@ impl LiveStart {
         let implied = match (&cursor, &self.offsets) {
             (Some(cursor), _) if !cursor.is_whole => Some(resumed.keys().copied().collect::<BTreeSet<_>>()),
             (_, Some(given)) if given.len() > offsets.len() => {
-                return Err(ApiError::invalid("", "duplicate", "offsets has each partition once"));
+                return Err(ApiError::invalid("", "duplicate", "offsets must not list a partition twice"));
             }
             (_, Some(_)) => Some(offsets.keys().copied().collect()),
             _ => None,
         };
         if chosen.as_ref().zip(implied.as_ref()).is_some_and(|(chosen, implied)| !chosen.is_subset(implied)) {
-            return Err(ApiError::invalid("", "no-position", "the cursor or the offsets lack one of the partitions"));
+            return Err(ApiError::invalid("", "no-position", "a requested partition is not in `cursor` or `offsets`"));
         }
         let chosen = chosen.or(implied);
         let is_whole = chosen.is_none();
-        // A cursor lacks the partitions that were added after it.
+        // A cursor does not include partitions that were added after it was issued.
         let otherwise = if cursor.is_some() { StartPosition::Offset(0) } else { StartPosition::Latest };
         let position = plain.unwrap_or(otherwise);
         let is_resumed = cursor.is_some_and(|cursor| cursor.is_in_state);
@@ -223,7 +229,7 @@ impl LiveStart {
         let has_leader = |partition: &u32| {
             topic.partition(PartitionIndex::new(*partition)).is_some_and(|state| state.leader.is_some())
         };
-        // The state is sent partition by partition, so it needs them all.
+        // A snapshot is sent one partition at a time, so every partition must be available.
         let may_await = snapshot.is_none() && partitions.iter().any(has_leader);
         let mut logs = Vec::new();
         for partition in partitions {
@@ -233,7 +239,7 @@ impl LiveStart {
             logs.push(opened.map_err(|error| ApiError::from(error).with("partition", partition))?);
         }
         if logs.is_empty() {
-            return Err(ApiError::invalid("", "out-of-range", "a subscription has at least one partition"));
+            return Err(ApiError::invalid("", "out-of-range", "a subscription needs at least one partition"));
         }
         Ok(TopicStart { topic, is_whole, logs, snapshot, restore_gaps })
     }

@@ -1,13 +1,13 @@
-//! The records of a member that its client has sent to transactions, and that no transaction has committed.
+//! Tracks the records that a group member on a WebSocket has consumed in transactions that have not committed.
 //!
-//! A client may send the next transaction before it has the last answer. If the last one fails, the next one would
-//! commit an offset behind records that have no results. Only the socket can tell those from records that a filter has
-//! left out, or whose `ack` is on its way or is implied by the commit.
+//! A client may send its next transaction before the previous one has a response. If the previous one fails, the next
+//! would commit an offset past records whose output was never written. Only the socket can distinguish such records
+//! from records that a filter skipped, or whose `ack` is still in transit or is implied by the commit.
 
 use tidegate_cluster::GroupCursor;
 use tidegate_types::TransactionId;
 
-/// The records between two cursors.
+/// The records that a group member consumed in a transaction, given by its positions before and after them.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
     pub(crate) from: GroupCursor,
@@ -17,26 +17,27 @@ pub(crate) struct Span {
 #[derive(Debug, Default)]
 pub(crate) struct Uncommitted {
     span: Option<Span>,
-    /// The long transaction with the member's last step.
+    /// The multi-request transaction to which the group member last added offsets.
     transaction: Option<TransactionId>,
-    /// The cursor of that step.
+    /// The positions that the group member last added to `transaction`.
     stepped: Option<GroupCursor>,
 }
 
 impl Uncommitted {
-    /// Whether a request that begins at `from` would skip some of the records. `step_of` is its long transaction, in
-    /// which the numbers of the steps keep the order.
+    /// Whether committing offsets from `from` onwards would skip records of an uncommitted transaction. `step_of` is
+    /// the multi-request transaction that the request belongs to, if any, whose own requests are already ordered.
     pub(crate) fn is_skipped(&self, from: &GroupCursor, step_of: Option<TransactionId>) -> bool {
         let continues = step_of.is_some() && step_of == self.transaction;
         !continues && self.span.as_ref().is_some_and(|span| !span.from.covers(from))
     }
 
-    /// Whether an `ack` goes beyond the records. The client may have sent it before it knew of the failure.
+    /// Whether an `ack` would commit offsets beyond the records of an uncommitted transaction. The client may have sent
+    /// it before learning that the transaction failed.
     pub(super) fn is_passed(&self, acknowledged: &GroupCursor) -> bool {
         self.span.as_ref().is_some_and(|span| !span.to.covers(acknowledged))
     }
 
-    /// Adds the records of a request that has failed.
+    /// Marks consumed records as uncommitted, for example because their transaction failed.
     pub(crate) fn add(&mut self, added: Span) {
         let span = self.span.get_or_insert_with(|| added.clone());
         if span.from.covers(&added.from) {
@@ -47,19 +48,19 @@ impl Uncommitted {
         }
     }
 
-    /// Adds the records of a written step. They stay if its transaction is aborted.
+    /// Marks the records consumed by one request (step) of an open transaction as uncommitted, until it commits.
     pub(crate) fn add_step(&mut self, transaction: TransactionId, span: Span) {
         self.transaction = Some(transaction);
         self.stepped = Some(span.to.clone());
         self.add(span);
     }
 
-    /// Takes the cursor that the commit of a long transaction has committed.
+    /// Takes the last consumer positions that were added to `transaction`, after that transaction has committed.
     pub(crate) fn take_stepped(&mut self, transaction: TransactionId) -> Option<GroupCursor> {
         self.stepped.take_if(|_| self.transaction == Some(transaction))
     }
 
-    /// Removes the records before a committed cursor.
+    /// Stops tracking the records before `committed`, because their offsets are now committed.
     pub(super) fn advance(&mut self, committed: &GroupCursor) {
         self.span.take_if(|span| committed.covers(&span.to));
         if let Some(span) = self.span.as_mut().filter(|span| committed.covers(&span.from)) {

@@ -1,4 +1,5 @@
-//! On a node that needs credentials: finds the caller of each request, and applies its quota and the rule of the route.
+//! Access control for nodes that require credentials: authenticates each request, then applies the caller's quota and
+//! the route's access rule.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,7 +25,7 @@ use crate::error::ApiError;
 use crate::state::{ApiState, AuthConfig};
 
 const NO_TOKEN_IN_URL: &str =
-    "a URL carries only a ticket, in a GET to the path that it was made for (POST /v1/security/tickets)";
+    "a URL can carry only a ticket (POST /v1/security/tickets), which is valid for a GET of the ticket's path";
 
 #[derive(Debug)]
 pub(super) struct AccessControl {
@@ -43,17 +44,18 @@ pub(super) struct RequestAccess {
     in_flight: InFlight,
     body: Option<AuditedBody>,
     audited: Option<Arc<AuditedRequest>>,
-    /// Whether the page of the request may use the credentials that its browser adds.
+    /// Whether the request's origin may use credentials that the browser attaches automatically.
     has_listed_origin: bool,
 }
 
 impl RequestAccess {
-    /// Whether its outcome has to be recorded.
+    /// Whether the request's outcome must be recorded in the audit topic.
     pub(super) fn is_audited(&self) -> bool {
         self.rule.audit.is_some()
     }
 
-    /// The gateway for the handler. For an audited request, it stores the event together with a change of the accounts.
+    /// Returns the `Gateway` through which the handler acts as the caller. For an audited request, it stores the audit
+    /// event together with any change to the accounts.
     pub(super) fn gateway(&mut self, operation: &str, uri: &Uri, request_id: &HeaderValue) -> Option<Gateway> {
         let caller = self.caller.clone()?;
         let Some(kind) = self.rule.audit else { return Some(caller) };
@@ -84,7 +86,7 @@ impl RequestAccess {
 }
 
 impl AccessControl {
-    /// `None` if the node needs no credentials.
+    /// Sets up access control for the routes in `document`; `None` if the node does not require credentials.
     pub(super) fn new(state: &ApiState, document: &utoipa::openapi::OpenApi) -> Option<Self> {
         Some(Self {
             rules: Rules::new(document),
@@ -94,7 +96,7 @@ impl AccessControl {
         })
     }
 
-    /// Finds the rule of a request, and takes its ticket out of it.
+    /// Looks up the request's access rule, and removes the `ticket` credential from its query string.
     pub(super) fn begin(&self, request: &mut Request, template: Option<&str>, client: &Arc<Client>) -> RequestAccess {
         let rule = self.rules.of(request.method(), template, request.uri().path());
         let body = rule.audit.map(|_| AuditedBody::new(rule.is_for_operators()));
@@ -120,7 +122,7 @@ impl AccessControl {
         }
     }
 
-    /// Finds the caller, and checks its quota and its right.
+    /// Authenticates the caller, and checks its quota and permission.
     ///
     /// # Errors
     /// 401 `unauthenticated`, 403 `forbidden`, 403 `origin-not-allowed`, 429 `quota-exceeded`, 503 if the caller cannot
@@ -163,7 +165,9 @@ impl AccessControl {
         Ok(())
     }
 
-    /// The credential of a request, if its page may use it.
+    /// Returns the request's credential. A cookie, `Basic` password or certificate, which browsers attach
+    /// automatically, is rejected if the request comes from another site's page whose origin is not in
+    /// `auth.cookie.origins`.
     fn credential<'r>(&self, access: &'r RequestAccess, head: Head<'r>) -> Result<HttpCredential<'r>, ApiError> {
         let credential = HttpCredential::of(head.headers, &self.config.cookie_name, access.client.subject.as_deref())?;
         if credential.is_ambient()
@@ -171,19 +175,20 @@ impl AccessControl {
             && !self.pages.is_from_own_page(head.uri, head.headers, access.client.is_tls)
         {
             self.pages.log_refused_origin(head.headers, "auth.cookie.origins");
-            let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists those that may use other credentials";
+            let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists the origins that may use other credentials";
             return Err(ApiError::new(ErrorCode::OriginNotAllowed, detail));
         }
         Ok(credential)
     }
 
-    /// The caller, if the connection has just presented the same credential and that is still valid.
+    /// Returns the cached caller, if this connection recently presented the same credential and it is still valid.
     fn recall(&self, access: &RequestAccess, head: Head<'_>, now: Instant) -> Option<Gateway> {
         let credential = self.credential(access, head).ok().filter(|_| access.ticket.is_none())?;
         access.client.recall(credential.key(), now).filter(|known| known.check_credential().is_ok())
     }
 
-    /// `None` if the request may go on without a caller.
+    /// Authenticates the caller. Returns `None` instead of an error for `/readyz`, which needs no credential, and for a
+    /// WebSocket handshake without an explicit credential, because the client can still send a token in `hello`.
     async fn identify(
         &self,
         access: &RequestAccess,
@@ -204,8 +209,8 @@ impl AccessControl {
             }),
             Err(error) => Err(error),
         };
-        // A socket can present its token in `hello`, whatever its browser has added to the handshake. Readiness needs a
-        // caller only for its details.
+        // A WebSocket client can present its token in `hello`, whatever the browser added to the handshake. `/readyz`
+        // needs a credential only to show details.
         let found = HttpCredential::of(head.headers, &self.config.cookie_name, None);
         let is_explicit = !matches!(found, Err(CredentialFault::Missing) | Ok(HttpCredential::Cookie(_)));
         let may_go_on = head.uri.path() == "/readyz" || (head.headers.contains_key(UPGRADE) && !is_explicit);
@@ -216,7 +221,7 @@ impl AccessControl {
         }
     }
 
-    /// Records the outcome if it is a refusal, or if the request may have changed something.
+    /// Writes an audit event if access was denied, or if a request to an audited route may have changed something.
     pub(super) fn audit(
         &self,
         access: &RequestAccess,
@@ -234,7 +239,8 @@ impl AccessControl {
             Some(error) if error.side_effects() == SideEffects::None => (None, ""),
             None if response.extensions().get::<NothingChanged>().is_some() => (None, ""),
             None if access.audited.as_ref().is_some_and(|request| request.is_recorded()) => (None, ""),
-            // The query says whether it was a dry run. A refusal's query could hold a token.
+            // Include the query, which shows a dry run. It is left out for denied requests, as it could contain a
+            // token.
             _ => (access.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };
         let Some((kind, node)) = kind.zip(self.state.started()) else { return };
@@ -261,8 +267,8 @@ struct Head<'r> {
     headers: &'r HeaderMap,
 }
 
-/// Offers `Basic` to tools that wait for it. A browser would show a dialog, and then add the password to the requests
-/// of all pages.
+/// Adds a `Basic` challenge for tools that wait for one. Browsers do not get it, because they would show a dialog and
+/// then attach the password to requests from any page.
 fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
     let is_browser = headers.contains_key("sec-fetch-mode")
         || headers.get(USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"));
@@ -273,22 +279,23 @@ fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
 }
 
 impl RequestAccess {
-    /// Counts the response in the caller's quota unless that has refused it, and keeps it out of shared caches.
+    /// Charges the response to the caller's quota, unless the request was rejected for exceeding the quota. Also keeps
+    /// the response out of shared caches.
     pub(super) fn finish(self, response: &mut Response, method: &Method, is_over_quota: bool) {
         if self.has_listed_origin {
             response.headers_mut().insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         }
         let Some(caller) = self.caller else { return };
-        // Shared caches keep responses to a cookie or a certificate, and a browser's cache would answer after the right
-        // has ended.
+        // Shared caches store responses that were authorized by a cookie or a certificate, and a browser's cache would
+        // keep serving a response after the permission was revoked.
         let is_uncached =
             || response.headers().get(CACHE_CONTROL).is_some_and(|value| value.as_bytes().starts_with(b"no-store"));
         if matches!(*method, Method::GET | Method::HEAD) {
             if !is_uncached() {
                 response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
             }
-            // Without TLS, browsers send no `Sec-Fetch-Site`. An `object` on a page of the same site would then tell
-            // 200 from 404.
+            // Without TLS, browsers send no `Sec-Fetch-Site`. A page on the same site could then use an `object`
+            // element to distinguish 200 from 404.
             response.headers_mut().insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
         }
         if method != Method::HEAD && !is_over_quota {

@@ -1,4 +1,4 @@
-//! Watches how a request's body is read: whether to its end, and how long the node waited for it.
+//! Tracks whether a request body was read to its end, and how long the node waited for it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use axum::http::Version;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 
-/// What is known of the reading of a request's body; `None` if the request has no body.
+/// The read progress of a request body; `None` if the request has no body.
 #[derive(Debug, Default)]
 pub(super) struct BodyWatcher(Option<Arc<ReadProgress>>);
 
@@ -34,7 +34,7 @@ impl BodyWatcher {
     }
 }
 
-/// Puts a watcher around the request's body.
+/// Wraps the request's body to track whether it is read to its end, and how long reads wait.
 pub(super) fn watch(request: Request) -> (Request, BodyWatcher) {
     if request.body().is_end_stream() {
         return (request, BodyWatcher::default());
@@ -92,7 +92,7 @@ impl HttpBody for WatchedBody {
 
 impl Drop for WatchedBody {
     fn drop(&mut self) {
-        // The handler of a body that arrives too slowly stops during a wait.
+        // If the body arrives too slowly, the handler gives up in the middle of a wait.
         self.end_wait();
     }
 }

@@ -1,6 +1,6 @@
 //! Compresses responses with zstd, br, gzip or deflate, as the client accepts.
 //!
-//! Only complete responses of text are compressed. Stored batches have the compression of their topic.
+//! Only non-streaming text responses are compressed. Stored batches keep their topic's compression.
 
 use std::io::Write;
 
@@ -17,18 +17,19 @@ use tidegate_model::tasks::run_blocking;
 use crate::request::ContentCoding;
 use crate::response::counted_body;
 
-/// Shorter responses fit into one packet anyway.
+/// Responses up to this size are not compressed, because they fit into one packet anyway.
 const BYTES_MIN: u64 = 1 << 10;
-/// Compressing more than this would block a runtime thread for longer than about a millisecond.
+/// The largest body that is compressed on an async runtime thread. More would block it for over about a millisecond.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Whether the response is long enough, and of a type that is compressed.
+/// Whether to compress the response. It must be text, such as JSON, with a known length above `BYTES_MIN`, and must not
+/// be partial (206), already encoded or marked `no-transform`.
 pub(super) fn applies_to(response: &Response) -> bool {
     response.body().size_hint().exact().is_some_and(|length| length > BYTES_MIN)
         && is_compressible(response.status(), response.headers())
 }
 
-/// Compresses a response that [`applies_to`] accepts with `coding`, if that makes it shorter.
+/// Compresses a response with `coding`, if that makes it shorter. Check [`applies_to`] first.
 pub(super) async fn response(
     mut response: Response,
     coding: Option<ContentCoding>,
@@ -80,7 +81,7 @@ fn is_compressible(status: StatusCode, headers: &HeaderMap) -> bool {
     is_text && !is_fixed && status != StatusCode::PARTIAL_CONTENT && !headers.contains_key(CONTENT_ENCODING)
 }
 
-/// A strong tag stands for exact bytes, which are others now.
+/// Makes the `ETag` weak, because a strong tag identifies exact bytes and compression has changed them.
 fn weaken_etag(headers: &mut HeaderMap) {
     let Some(strong) = headers.get(ETAG).and_then(|tag| tag.to_str().ok()).filter(|tag| !tag.starts_with("W/")) else {
         return;
@@ -90,7 +91,8 @@ fn weaken_etag(headers: &mut HeaderMap) {
     }
 }
 
-/// Returns `None` if no thread is free, because a busy node serves its clients better by sending the plain body.
+/// Compresses a body on another thread. Returns `None` if no thread is free, because a busy node serves its clients
+/// better by sending the plain body.
 async fn compress_on_thread(coding: ContentCoding, plain: Bytes, threads: Option<&Limit>) -> Option<Vec<u8>> {
     if plain.len() <= INLINE_BYTES_MAX {
         return compress(coding, &plain);

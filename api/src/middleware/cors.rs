@@ -1,4 +1,4 @@
-//! CORS: which pages of other sites may call the node. It is off unless origins are configured.
+//! CORS, which controls the web origins that may send requests to the node. It is off unless origins are configured.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -17,7 +17,7 @@ const METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
 const ALLOWED_HEADERS: &str = "authorization, content-type, content-encoding, idempotency-key, if-match, if-none-match, last-event-id, \
     metadata-version, prefer, producer-epoch, producer-id, producer-seq, record-key, record-key-base64, record-partition, \
     record-timestamp, request-id, route, traceparent";
-/// Clients choose the rest of these names (`Record-Header-Unit`), so they cannot be listed.
+/// Prefixes of request headers that CORS allows. Clients choose the rest of the name, as in `Record-Header-Unit`.
 const ALLOWED_PREFIXES: [&str; 2] = ["record-header-", "ce-"];
 const EXPOSED_HEADERS: &str = "next-offset, high-watermark, last-stable-offset, log-start-offset, caught-up, \
     leader-epoch, preferred-replica, etag, location, retry-after, ratelimit, \
@@ -28,7 +28,7 @@ const EXPOSED_HEADERS: &str = "next-offset, high-watermark, last-stable-offset, 
     preference-applied, metadata-version, request-id, ce-id, ce-source, ce-specversion, ce-type, ce-time, ce-subject, ce-dataschema";
 const MAX_AGE_SECONDS: &str = "7200";
 
-/// The configured origins.
+/// The web origins that may send cross-origin requests to the node.
 #[derive(Debug)]
 pub(super) struct Cors {
     origins: Vec<String>,
@@ -47,7 +47,7 @@ impl Cors {
         !self.origins.is_empty()
     }
 
-    /// The origin of a request with these headers, if it is configured.
+    /// Returns the request's `Origin` if the CORS configuration allows it.
     pub(super) fn allowed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         if !self.is_on() {
             return None;
@@ -79,7 +79,7 @@ impl Cors {
     }
 }
 
-/// The listed headers, and the record headers that the preflight request asks for.
+/// Builds `Access-Control-Allow-Headers`: the fixed list, plus the record headers that the preflight asks for.
 fn allowed_headers(headers: &HeaderMap) -> HeaderValue {
     let fixed = HeaderValue::from_static(ALLOWED_HEADERS);
     let Some(asked) = headers.get(ACCESS_CONTROL_REQUEST_HEADERS).and_then(|value| value.to_str().ok()) else {

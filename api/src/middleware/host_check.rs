@@ -1,9 +1,9 @@
-//! Protects a node from web pages: pages of other origins may only read, and the node answers only to names that can't
-//! belong to another site.
+//! Protects a node from malicious web pages. Pages of other origins may send only read requests, and the node accepts
+//! only host names that cannot belong to another site.
 //!
-//! Any page on the web can make a browser send requests to `http://127.0.0.1:8080`. The browser then sends the page's
-//! `Origin`. If the page's DNS name was changed to the node's address (DNS rebinding), the browser takes both for the
-//! same origin, but the `Host` is the page's name.
+//! Any web page can make a browser send requests to `http://127.0.0.1:8080`. The browser then sends the page's
+//! `Origin`. If the page's DNS name is pointed at the node's address (DNS rebinding), the browser treats the page and
+//! the node as one origin, but `Host` still has the page's name. These hosts are accepted:
 //!
 //! | `Host` | listener on loopback | published on loopback | open to others |
 //! |---|---|---|---|
@@ -12,8 +12,8 @@
 //! | a name in a [private domain](PRIVATE_DOMAINS) | no | no | yes |
 //! | any other | no | no | no |
 //!
-//! The second and third kind can belong to somebody in the same network, who can reach an open listener anyway. The
-//! port plays no part: proxies and containers change it, and rebinding changes names only.
+//! Names in the second and third rows can belong to someone on the same network, who can reach an open listener anyway.
+//! The port is ignored, because proxies and containers change it and rebinding affects only names.
 
 use std::net::IpAddr;
 
@@ -28,17 +28,17 @@ use super::cors::Cors;
 use crate::error::ApiError;
 use crate::state::ApiConfig;
 
-/// Domains that private networks use and public DNS does not have (RFC 6762 with its appendix G, RFC 8375), and those
-/// of Consul and of Kubernetes' services.
+/// Domains that exist only in private networks (RFC 6762 with its appendix G, RFC 8375), plus the service domains of
+/// Consul and Kubernetes.
 const PRIVATE_DOMAINS: [&str; 10] =
     ["consul", "corp", "home", "home.arpa", "internal", "intranet", "lan", "local", "private", "svc"];
 
-/// The names of the node.
+/// Checks `Host` and `Origin` against the node's known names.
 #[derive(Debug)]
 pub(super) struct HostAndOriginCheck {
     is_loopback: bool,
     is_published_on_loopback: bool,
-    /// The host and port of each address that the node gives to clients.
+    /// The host and port of each address that the node advertises to clients.
     own: Vec<Authority>,
     /// The names in `allowed.hosts`, in lower case.
     names: Vec<String>,
@@ -65,7 +65,7 @@ impl HostAndOriginCheck {
         }
     }
 
-    /// Refuses other host names, and requests of other origins that may change something.
+    /// Rejects unknown host names, and cross-origin requests that may change something.
     ///
     /// # Errors
     /// 403 `host-not-allowed`, 403 `origin-not-allowed`, 400 `malformed-header`.
@@ -83,7 +83,7 @@ impl HostAndOriginCheck {
             return Ok(());
         }
 
-        // A read is answered, but the browser does not give the answer to the page.
+        // A read is served, but the browser hides the response from the page.
         self.log_refused_origin(request.headers(), "cors.origins");
         // Browsers apply no CORS to WebSockets, so a page could read and write through one.
         if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
@@ -93,11 +93,11 @@ impl HostAndOriginCheck {
         }
         Err(ApiError::new(
             ErrorCode::OriginNotAllowed,
-            "pages of this origin may only read; `cors.origins` lists those that may do more",
+            "pages of this origin may only read; to allow more, add the origin to `cors.origins`",
         ))
     }
 
-    /// Logs that the page of a request is refused because its origin is not in the list `config`.
+    /// Logs that a request was rejected because its origin is not listed in the config named `config`.
     pub(super) fn log_refused_origin(&self, headers: &HeaderMap, config: &str) {
         if let Some(origin) = headers.get(ORIGIN) {
             self.refused_origins
@@ -105,15 +105,15 @@ impl HostAndOriginCheck {
         }
     }
 
-    /// Whether a request comes from a page of this node, or from no page. Browsers send no `Origin` when a page embeds
-    /// or links a URL; `Sec-Fetch-Site` says it then. Anybody on the network can make a page with `http://`, so it is
-    /// no page of a node with TLS.
+    /// Whether a request comes from one of this node's pages, or not from a web page at all. When a page embeds or
+    /// links a URL, browsers send no `Origin`, so `Sec-Fetch-Site` is used instead. A node with TLS never treats an
+    /// `http://` page as its own, because anyone on the network can forge such a page.
     pub(super) fn is_from_own_page(&self, uri: &Uri, headers: &HeaderMap, is_tls: bool) -> bool {
         let mut origins = headers.get_all(ORIGIN).iter();
         let Some(origin) = origins.next() else {
             return headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin" || site == "none");
         };
-        // A client that forges this header is only refused.
+        // This header is safe to trust: forging it can only get the request rejected.
         let is_tls = is_tls || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
         if is_tls && !origin.as_bytes().starts_with(b"https:") {
             return false;
@@ -170,7 +170,7 @@ impl HostAndOriginCheck {
         let Ok(page) = page.parse::<Authority>() else {
             return false;
         };
-        // A proxy may call the node by another name than the browser calls the proxy.
+        // The proxy may use a different host name for the node than the browser uses for the proxy.
         let is_named = port(&page).is_none() && self.names.contains(&name(&page));
         is_named
             || self.own.iter().any(|own| is_same(own, &page))
@@ -178,8 +178,8 @@ impl HostAndOriginCheck {
     }
 }
 
-/// Whether the request asks for nothing but the health. Load balancers send any `Host` with it, such as the name of a
-/// group of servers, or none.
+/// Whether the request is a health check without a query string. Load balancers send health checks with an arbitrary
+/// `Host`, such as the name of a server pool, or with none.
 fn is_health_check(request: &Request) -> bool {
     matches!(request.uri().path(), "/" | "*" | "/livez" | "/readyz")
         && request.uri().query().is_none()
@@ -194,7 +194,7 @@ fn is_plain_loopback_request(request: &Request) -> bool {
     is_loopback && request.uri().authority().is_none() && !request.headers().contains_key(ORIGIN)
 }
 
-/// `localhost`, `127.0.0.1` or `[::1]`, with a port or without.
+/// Whether `host` is `localhost`, `127.0.0.1` or `[::1]`, with or without a port.
 fn is_plainly_loopback(host: &[u8]) -> bool {
     [b"localhost".as_slice(), b"127.0.0.1", b"[::1]"].iter().any(|name| match host.strip_prefix(*name) {
         Some([b':', port @ ..]) => (1..=5).contains(&port.len()) && port.iter().all(u8::is_ascii_digit),
@@ -208,7 +208,7 @@ fn stated_host(headers: &HeaderMap) -> Result<Option<Authority>, ApiError> {
     let Some(host) = hosts.next() else {
         return Ok(None);
     };
-    let malformed = || ApiError::malformed_header("host", "it is one host, with a port or without");
+    let malformed = || ApiError::malformed_header("host", "must be a single host with an optional port");
     if hosts.next().is_some() {
         return Err(malformed());
     }
@@ -260,7 +260,7 @@ mod tests {
         list.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    /// Reading needs a name that cannot belong to a web site. Which names these are depends on who can reach the
+    /// Even a read needs a `Host` that no outside web site can have. The accepted names depend on who can reach the
     /// listener.
     #[test]
     fn hosts_are_known_names() {
@@ -317,7 +317,7 @@ mod tests {
         }
     }
 
-    /// Health checks may have any `Host`, or none. Details of the health, and writes, may not.
+    /// Plain health checks may have any `Host`, or none. Detailed health reports and writes need a known host.
     #[test]
     fn health_checks_need_no_host() {
         let config = ApiConfig::default();
@@ -354,8 +354,8 @@ mod tests {
         assert_eq!(check(&config, Method::POST, &[("host", "localhost:8080")]), Ok(()), "no browser");
     }
 
-    /// The node's own pages may write, also behind a proxy that ends TLS and passes the browser's `Host` or its own. A
-    /// page whose name was rebound may not, even if every name is allowed.
+    /// Web pages served by the node may write, also behind a TLS-terminating proxy that passes on either `Host`. A page
+    /// that uses DNS rebinding may not, even if every host name is allowed.
     #[test]
     fn own_pages_may_write() {
         let own_hosts = names(&["tide.example:443", "node.example:8443"]);

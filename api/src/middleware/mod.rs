@@ -1,8 +1,8 @@
-//! What applies to every request and response, in one tower layer.
+//! The processing common to all requests and responses, implemented as one tower layer.
 //!
 //! ```text
-//!   request  ─ id ─ address ─ size of the head ─ host ─ origin ─ CORS preflight ─ standing ─ metadata version
-//!            ─ caller, quota, right ─ route ─ handler
+//!   request  ─ id ─ address ─ size of the head ─ host ─ origin ─ CORS preflight ─ node lease ─ metadata version
+//!            ─ caller, quota, permission ─ route ─ handler
 //!   response ─ audit ─ ignored fields ─ memory ─ body of a problem ─ compression ─ quota ─ headers ─ metrics, log
 //! ```
 
@@ -54,7 +54,7 @@ use crate::response::event_stream::{is_from_event_source, reconnect_later};
 use crate::state::ApiState;
 
 const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
-/// The longest path and query. Common clients and proxies support as much.
+/// The maximum length of path and query together. Common clients and proxies support this length.
 const URI_BYTES_MAX: usize = 8 << 10;
 
 /// A response that the middleware and a handler are working on.
@@ -81,8 +81,8 @@ impl MiddlewareLayer {
         Self { config: Arc::new(config) }
     }
 
-    /// Answers a request with the middleware around `handle`. `template` is the path of the request's route, such as
-    /// `/v1/topics/{topic}`. `handle` gets the gateway of the caller, if the request has one.
+    /// Runs `handle` inside the middleware. `template` is the path of the request's route, such as
+    /// `/v1/topics/{topic}`. `handle` receives the authenticated caller's gateway, if any.
     pub(crate) fn around<H, F>(
         &self,
         request: Request,
@@ -103,11 +103,11 @@ impl MiddlewareLayer {
         }
         let mut context = config.begin(&request, template, body);
         if request.method() == Method::GET {
-            // Live streams report problems after the response's head.
+            // Live streams need the id for errors that they report after the response head has been sent.
             request.headers_mut().insert(REQUEST_ID, context.id.clone());
         }
-        // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the
-        // id themselves.
+        // The span exists only at debug level, because it costs as much as parsing a small request. Log messages for
+        // operators include the request id explicitly.
         let span =
             tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
         // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
@@ -153,9 +153,10 @@ impl MiddlewareLayer {
     }
 }
 
-/// Completes a request in a task. Otherwise a client that disconnects could make a change without its audit event.
-fn detached(answer: PendingResponse) -> PendingResponse {
-    let task = tasks::run(answer);
+/// Runs a request in its own task, so that it completes even if the client disconnects. If it were cancelled halfway,
+/// it could make a change without writing the audit event.
+fn detached(response: PendingResponse) -> PendingResponse {
+    let task = tasks::run(response);
     Box::pin(async {
         task.await.unwrap_or_else(|error| Ok(ApiError::fault(ErrorCode::Internal, error).into_response()))
     })
@@ -219,7 +220,7 @@ where
     }
 }
 
-/// What the response needs to know of its request.
+/// The request details that are needed to finish the response.
 struct RequestContext {
     id: HeaderValue,
     started: Instant,
@@ -230,7 +231,7 @@ struct RequestContext {
     body: BodyWatcher,
     /// How long the request waited for new records.
     waited: Duration,
-    /// The coding that the client prefers for the response.
+    /// The compression that the client prefers for the response, from `Accept-Encoding`.
     coding: Option<ContentCoding>,
     /// The `Origin` header, if CORS allows its pages to read the response.
     origin: Option<HeaderValue>,
@@ -238,7 +239,7 @@ struct RequestContext {
 }
 
 impl RequestContext {
-    /// Waits for the response of a handler, and notes how long that waited for new records.
+    /// Awaits the handler's response, and records how long the handler waited for new records.
     async fn measure(&mut self, handler: impl Future<Output = Result<Response, Infallible>>) -> Response {
         let (Ok(response), waited) = measured(handler).await;
         self.waited = waited;
@@ -247,7 +248,7 @@ impl RequestContext {
 }
 
 impl MiddlewareConfig {
-    /// Returns the caller of a request that may go on to its handler, if it has one.
+    /// Decides whether a request may continue to its handler, and returns the authenticated caller, if any.
     async fn admit(
         &self,
         routing: Option<Box<RoutingHeaders>>,
@@ -255,7 +256,7 @@ impl MiddlewareConfig {
         request: &mut Request,
         context: &RequestContext,
     ) -> Result<Option<Gateway>, ApiError> {
-        // The demanded version may have the caller's token or ACL.
+        // Catch up first, because the requested metadata version may contain the caller's token or ACL.
         if let Some(routing) = &routing {
             Box::pin(routing.catch_up(&self.state)).await?;
         }
@@ -285,7 +286,7 @@ impl MiddlewareConfig {
         }
     }
 
-    /// The response to a request that is not passed to a handler.
+    /// Runs the checks that precede authentication. Returns a response if the request must not reach its handler.
     fn refuse(&self, request: &mut Request, access: Option<&mut RequestAccess>) -> Option<Response> {
         // The address comes first, because the audit event of a refused origin names it.
         let addressed = self
@@ -306,7 +307,7 @@ impl MiddlewareConfig {
         let uri = request.uri();
         let uri_bytes = uri.path().len() + uri.query().map_or(0, str::len);
         if uri_bytes > URI_BYTES_MAX {
-            return Err(ApiError::new(ErrorCode::UriTooLong, "a URI has at most 8192 bytes")
+            return Err(ApiError::new(ErrorCode::UriTooLong, "the URI must not exceed 8192 bytes")
                 .with("limit", URI_BYTES_MAX)
                 .closing());
         }
@@ -315,7 +316,7 @@ impl MiddlewareConfig {
             request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + BETWEEN).sum();
         if head_bytes + uri_bytes > self.head_bytes_max {
             let limit = self.head_bytes_max;
-            let detail = format!("the head of a request has at most {limit} bytes");
+            let detail = format!("the request line and headers must not exceed {limit} bytes");
             return Err(ApiError::new(ErrorCode::HeadersTooLarge, detail).with("limit", limit).closing());
         }
         Ok(())
@@ -350,7 +351,8 @@ impl MiddlewareConfig {
     }
 }
 
-/// Adds ignored fields, counts the body's memory for `caller`, writes the body of a problem, and compresses the body.
+/// Finalizes a response body: lists ignored request fields, charges the memory to `caller`, serializes an error, and
+/// compresses the result.
 async fn finish_body(response: Response, context: &RequestContext, caller: Option<&Gateway>) -> Response {
     let mut response = with_ignored_fields(as_problem(response)).await;
     // Health, metrics and the console's files have to get through when clients have taken all memory.
@@ -377,7 +379,7 @@ async fn finish_body(response: Response, context: &RequestContext, caller: Optio
     response
 }
 
-/// Replaces errors of the web framework by problems.
+/// Converts the web framework's own error responses to this API's JSON error format (RFC 9457).
 fn as_problem(response: Response) -> Response {
     let status = response.status();
     if status.is_success()
@@ -390,16 +392,16 @@ fn as_problem(response: Response) -> Response {
     let (code, detail) = match status {
         StatusCode::BAD_REQUEST => (ErrorCode::MalformedBody, "the request could not be read"),
         StatusCode::NOT_FOUND => (ErrorCode::RouteNotFound, "there is no such path"),
-        StatusCode::METHOD_NOT_ALLOWED => (ErrorCode::MethodNotAllowed, "the path takes other methods: see Allow"),
+        StatusCode::METHOD_NOT_ALLOWED => (ErrorCode::MethodNotAllowed, "wrong method; see the Allow header"),
         StatusCode::PAYLOAD_TOO_LARGE => (ErrorCode::BodyTooLarge, "the body is larger than the node accepts"),
         StatusCode::UNSUPPORTED_MEDIA_TYPE => {
-            (ErrorCode::UnsupportedMediaType, "the content type is not one that this path takes")
+            (ErrorCode::UnsupportedMediaType, "this path does not accept the request's content type")
         }
-        _ => (ErrorCode::Internal, "the node failed in a way it did not foresee"),
+        _ => (ErrorCode::Internal, "unexpected internal error; see the node's log"),
     };
     let problem = ApiError::new(code, detail);
     match code {
-        ErrorCode::Internal => problem.logging(format_args!("an answer {status} that is no problem")).into_response(),
+        ErrorCode::Internal => problem.logging(format_args!("status {status} has no problem body")).into_response(),
         _ => problem.into_response(),
     }
 }
@@ -419,7 +421,7 @@ async fn with_ignored_fields(mut response: Response) -> Response {
     };
     let (parts, body) = response.into_parts();
     let Ok(collected) = body.collect().await else {
-        return ApiError::new(ErrorCode::Internal, "the answer could not be made").into_response();
+        return ApiError::new(ErrorCode::Internal, "the response could not be built").into_response();
     };
     let mut json = collected.to_bytes().to_vec();
     let list = serde_json::to_string(&fields).unwrap_or_default(); // Strings can always be written as JSON.

@@ -1,4 +1,5 @@
-//! The node begins no request, and checks no credential, unless the voters confirm it.
+//! Enforces the node lease. The node starts no request and checks no credential unless its lease is valid, which
+//! requires a majority of the voters to keep renewing it.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -6,22 +7,24 @@ use tidegate_cluster::Gateway;
 
 use crate::error::ApiError;
 
-/// Paths that tell an operator what is wrong.
+/// Paths that are served even if the metadata quorum stops renewing the node's lease, so that operators can diagnose
+/// it.
 const OPEN_PATHS: [&str; 6] = ["/", "/livez", "/readyz", "/metrics", "/v1/cluster", "/v1/cluster/quorum"];
-/// The files of the console and of the documentation.
+/// The path prefixes of the console and the documentation, which are served even if the node's lease has expired.
 const OPEN_PREFIXES: [&str; 5] = ["/console", "/docs", "/openapi", "/asyncapi", "/tidegate.js"];
 
-/// Whether a request that has arrived while the node was not confirmed has to wait for that.
+/// Whether the request requires a valid node lease, the metadata quorum's time-limited permission to serve clients. It
+/// does unless its path is in `OPEN_PATHS` or `OPEN_PREFIXES`, or the node is shutting down.
 pub(super) fn needs_lease(request: &Request, gateway: &Gateway) -> bool {
     let path = request.uri().path();
     let is_open = OPEN_PATHS.contains(&path) || OPEN_PREFIXES.iter().any(|prefix| path.starts_with(prefix));
     !is_open && !gateway.is_draining()
 }
 
-/// Waits until the node is confirmed.
+/// Waits until the node has a valid lease, the metadata quorum's time-limited permission to serve clients.
 ///
 /// # Errors
-/// The response if it has lost its standing.
+/// The response to send if the lease has expired.
 pub(super) async fn check(gateway: Gateway) -> Result<(), Box<Response>> {
     gateway.check_lease().await.map_err(|error| Box::new(ApiError::from(error).into_response()))
 }

@@ -1,5 +1,5 @@
-//! Request ids: the client's `Request-Id` if it is valid, otherwise a UUID of version 7. Responses, problems and log
-//! lines contain it.
+//! Assigns each request an id: the client's `Request-Id` if it is valid, otherwise a version 7 UUID. The id appears in
+//! responses, problems and log lines.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::headers::REQUEST_ID;
 /// The longest id that a client may choose.
 const BYTES_MAX: usize = 128;
 
-/// Makes ids. They are unique but not secret, so a counter and one random seed are enough, and no id needs a system
-/// call.
+/// Generates request ids. They must be unique but not secret, so a counter and one random seed are enough, which avoids
+/// a system call for each id.
 pub(super) struct RequestIds {
     clock: Arc<dyn Clock>,
     seed: u64,
@@ -28,7 +28,7 @@ impl RequestIds {
         Self { clock, seed: high, count: AtomicU64::new(low) }
     }
 
-    /// The id of a request with these headers.
+    /// Returns the client's `Request-Id` if it is valid, and otherwise generates an id.
     pub(super) fn of(&self, headers: &HeaderMap) -> HeaderValue {
         match headers.get(REQUEST_ID) {
             Some(id) if is_valid(id.as_bytes()) => id.clone(),
@@ -48,7 +48,7 @@ impl RequestIds {
     }
 }
 
-/// Visible ASCII is safe in headers and log lines.
+/// Whether a client's request id is short and visible ASCII, which makes it safe in headers and log lines.
 fn is_valid(id: &[u8]) -> bool {
     (1..=BYTES_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic)
 }

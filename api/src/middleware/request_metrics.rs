@@ -1,5 +1,5 @@
-//! Counts requests by operation and status, and measures their latency. An operation is one of the OpenAPI document;
-//! requests without one count as `unmatched`, so clients cannot create labels.
+//! Counts requests by OpenAPI operation and status, and measures their latency. Requests that match no operation count
+//! as `unmatched`, so clients cannot create new label values.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::operation_list::{Endpoint, endpoints};
 const UNMATCHED: &str = "unmatched";
 const UNDOCUMENTED: &str = "docs";
 
-/// Statuses with their own series. All others are counted as `other`.
+/// The HTTP statuses that have their own metric series. All others are counted as `other`.
 const STATUSES: [u16; 28] = [
     200, 201, 202, 204, 304, 308, 400, 401, 403, 404, 405, 406, 408, 409, 412, 413, 414, 415, 416, 421, 422, 429, 431,
     500, 501, 503, 504, 101,
@@ -27,7 +27,7 @@ const FAILURES: [u16; 3] = [500, 503, 504];
 /// The metrics of all operations.
 #[derive(Debug)]
 pub(super) struct RequestMetrics {
-    /// By path template (`/v1/topics/{topic}`), then by method.
+    /// Each operation's metrics, keyed by path template (`/v1/topics/{topic}`) and then by HTTP method.
     operations: HashMap<String, Vec<(Method, OperationMetrics)>>,
     unmatched: OperationMetrics,
     undocumented: OperationMetrics,
@@ -73,7 +73,7 @@ pub(super) struct OperationMetrics {
 struct Inner {
     api: String,
     seconds: Histogram,
-    /// By status, in the order of [`STATUSES`], then `other`. A lookup costs more than counting, so each is done once.
+    /// One counter for each of [`STATUSES`], then `other`. They are cached because a lookup costs more than counting.
     counters: [OnceLock<Counter>; STATUSES.len() + 1],
 }
 
@@ -83,7 +83,7 @@ impl OperationMetrics {
         Self { inner: Arc::new(Inner { api, seconds, counters: [const { OnceLock::new() }; STATUSES.len() + 1] }) }
     }
 
-    /// Creates the series of these statuses with the value 0.
+    /// Registers the counters for these HTTP statuses, so that they are exported as 0 before their first use.
     fn begin(&self, statuses: impl Iterator<Item = u16>) {
         for status in statuses {
             self.counter(status).increment(0);

@@ -1,4 +1,4 @@
-//! The request headers that concern a cluster: `Metadata-Version` and `Route`.
+//! Handles the request headers for cluster-aware clients: `Metadata-Version` and `Route`.
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName};
@@ -9,18 +9,19 @@ use crate::error::ApiError;
 use crate::headers::has_any;
 use crate::state::ApiState;
 
-/// In a response, the version of the metadata on the node. In a request, the version that the node must have before it
-/// begins.
+/// In a response, the node's metadata version. In a request, the version that the node must reach before it handles the
+/// request.
 const METADATA_VERSION: HeaderName = HeaderName::from_static("metadata-version");
-/// With the value `direct`, a request for one partition is refused unless the node leads it.
+/// The `Route` header. With `direct`, a node that does not lead the partition rejects the request instead of
+/// forwarding it.
 const ROUTE: HeaderName = HeaderName::from_static("route");
 static ROUTING_HEADERS: [HeaderName; 2] = [METADATA_VERSION, ROUTE];
 
-/// The conditions that these headers set.
+/// The preconditions set by `Metadata-Version` and `Route`.
 #[derive(Debug)]
 pub(super) struct RoutingHeaders {
     version: Option<u64>,
-    /// The partition that the node has to lead.
+    /// With `Route: direct`, the partition that this node must lead to accept the request.
     led: Option<PathPartition>,
 }
 
@@ -31,7 +32,7 @@ struct PathPartition {
 }
 
 impl RoutingHeaders {
-    /// `None` if the request sets no condition. `template` is the path of its route.
+    /// Parses `Metadata-Version` and `Route`; `None` if they set no precondition. `template` is the route's path.
     ///
     /// # Errors
     /// 400 `malformed-header`.
@@ -51,7 +52,8 @@ impl RoutingHeaders {
         Ok((routing.version.is_some() || routing.led.is_some()).then_some(routing))
     }
 
-    /// Waits for the metadata. A node that is starting leaves the answer to the handler.
+    /// Waits until this node's metadata has reached the version in the `Metadata-Version` header. Returns at once if
+    /// the node is still starting.
     ///
     /// # Errors
     /// 503 `leader-unavailable` if the node does not get the version in time.
@@ -62,12 +64,14 @@ impl RoutingHeaders {
         {
             return Err(ApiError::new(
                 ErrorCode::LeaderUnavailable,
-                format!("this node does not have metadata version {version} yet"),
+                format!("this node does not have metadata version {version} yet (header Metadata-Version); retry"),
             ));
         }
         Ok(())
     }
 
+    /// With `Route: direct`, checks that this node leads the requested partition.
+    ///
     /// # Errors
     /// 421 `not-leader`.
     pub(super) fn check_leader(&self, gateway: Option<&Gateway>) -> Result<(), ApiError> {
@@ -76,7 +80,7 @@ impl RoutingHeaders {
     }
 }
 
-/// Adds the metadata version to a response, unless the node is alone.
+/// Adds the metadata version to a response, except on a single node.
 pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
     if let Some(version) = state.started().and_then(Gateway::shared_version) {
         headers.insert(METADATA_VERSION, version.into());

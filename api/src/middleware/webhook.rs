@@ -1,6 +1,6 @@
-//! Services that deliver CloudEvents, such as Azure Event Grid, first ask for permission with an `OPTIONS` request
-//! (CloudEvents, HTTP webhooks, section 4). A node gives it for the paths that take events: each delivery is authorized
-//! by itself.
+//! The CloudEvents webhook validation handshake (CloudEvents HTTP webhooks, section 4). Services such as Azure Event
+//! Grid ask for permission with an `OPTIONS` request before they deliver events. The node grants it on all paths that
+//! accept events, because each delivery is authorized separately.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -12,7 +12,7 @@ const REQUEST_ORIGIN: HeaderName = HeaderName::from_static("webhook-request-orig
 const ALLOWED_ORIGIN: HeaderName = HeaderName::from_static("webhook-allowed-origin");
 const ALLOWED_RATE: HeaderName = HeaderName::from_static("webhook-allowed-rate");
 
-/// The response to a request for permission; `None` for all other requests.
+/// The response to a webhook validation request; `None` for all other requests.
 pub(super) fn permission(request: &Request) -> Option<Response> {
     let takes_events =
         |path: &str| path.starts_with("/v1/topics/") && (path.ends_with("/raw") || path.ends_with("/values"));
@@ -32,7 +32,7 @@ pub(super) fn permission(request: &Request) -> Option<Response> {
 mod tests {
     use super::*;
 
-    /// Only requests for permission to send events are answered.
+    /// Only webhook validation requests get this response.
     #[test]
     fn permission_is_given_to_senders_of_events() {
         let request = |method, path: &str, name| {

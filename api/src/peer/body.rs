@@ -1,4 +1,4 @@
-//! The body of a response of the peer listener. Its stored batches go from their files to the socket.
+//! The response body of the peer listener. It sends stored batches directly from their files to the socket.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -27,7 +27,8 @@ pub(super) struct PeerResponseBody {
 }
 
 impl PeerResponseBody {
-    /// `queue` belongs to the connection, if that can send files. Otherwise they are read.
+    /// Creates the body of a response to another node. Log files are sent through `queue`, the connection's `sendfile`
+    /// queue, or read into memory if there is none.
     ///
     /// # Errors
     /// A file cannot be read.

@@ -1,4 +1,5 @@
-//! What both ends of a peer connection agree on: paths, headers, limits, and the proofs of the secret.
+//! Definitions shared by both ends of a connection between nodes: paths, headers, limits, and the proofs that each end
+//! knows the cluster secret.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,21 +15,22 @@ pub(super) const HELLO: &str = "/peer/hello";
 pub(super) const PROOF: &str = "/peer/proof";
 pub(super) const CALL: &str = "/peer/call";
 
-/// The `Host` of all requests. No web page can have this name, so none can make a browser call a peer listener on
-/// loopback.
+/// The `Host` of all peer requests. No web page can have this name, so no page can make a browser send requests to a
+/// peer listener on loopback.
 pub(super) const HOST: &str = "peer.tidegate.invalid";
 
-/// The message versions of a node, as `min-max`.
+/// The header with the inter-node protocol versions that a node supports, as `min-max`.
 pub(super) const VERSIONS_HEADER: HeaderName = HeaderName::from_static("tidegate-peer-versions");
-/// 16 bytes with a random UUID, in base64.
+/// The header with a node's handshake nonce: a random 16-byte UUID, in base64.
 pub(super) const NONCE_HEADER: HeaderName = HeaderName::from_static("tidegate-nonce");
-/// HMAC-SHA-256 with the secret as its key, over the name of the side and both nonces, in base64.
+/// The header that proves knowledge of the cluster secret: a base64 HMAC-SHA-256, keyed with the secret, over the
+/// sender's side (caller or listener) and both nonces.
 pub(super) const PROOF_HEADER: HeaderName = HeaderName::from_static("tidegate-proof");
 
-/// The message versions of this program.
+/// The inter-node protocol versions that this build supports.
 pub(super) const VERSIONS: Versions = Versions { min: message::VERSION, max: message::VERSION };
 
-/// The size of the largest message, in bytes: the batches of a replication exchange, and one batch of the largest size.
+/// The maximum message size in bytes: enough for the batches of a replication exchange plus one maximum-size batch.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// The flow control window of HTTP/2, in bytes.
@@ -36,10 +38,10 @@ pub(super) const WINDOW_BYTES: u32 = 4 << 20;
 /// The largest frame of HTTP/2, in bytes.
 pub(super) const FRAME_BYTES: u32 = 256 << 10;
 
-/// The time for connecting and for both proofs.
+/// The timeout for connecting to another node and authenticating in both directions.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A caller does not use a connection that was idle for this time. The listener closes it after twice the time.
+/// The idle time after which a node stops reusing its connection to a peer. The peer closes it after twice this time.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) type Nonce = [u8; 16];
@@ -47,7 +49,7 @@ pub(super) type Nonce = [u8; 16];
 /// The nonces of a connection: the caller's, then the listener's.
 pub(super) type Nonces = [Nonce; 2];
 
-/// The end of a connection that gives a proof. The proof of one side is useless for the other.
+/// Which end of a connection is proving that it knows the cluster secret. One end's proof is not valid for the other.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Side {
     Caller,
@@ -65,17 +67,17 @@ impl fmt::Debug for PeerSecret {
 }
 
 impl PeerSecret {
-    /// Takes the secret. Nodes without one use the empty text.
+    /// Creates the key from `secret`. Nodes without a secret pass an empty string.
     pub fn new(secret: &str) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
     }
 
-    /// The value of [`PROOF_HEADER`].
+    /// Computes the HMAC for [`PROOF_HEADER`], which proves that `side` knows the cluster secret.
     pub(super) fn prove(&self, side: Side, nonces: &Nonces) -> HeaderValue {
         encoded(hmac::sign(&self.0, &proved(side, nonces)).as_ref())
     }
 
-    /// Whether the headers have the proof of a side. The comparison takes constant time.
+    /// Whether the headers prove that `side` knows the cluster secret. The comparison takes constant time.
     pub(super) fn is_proved(&self, side: Side, nonces: &Nonces, headers: &HeaderMap) -> bool {
         decoded(headers, &PROOF_HEADER)
             .is_some_and(|proof| hmac::verify(&self.0, &proved(side, nonces), &proof).is_ok())
@@ -90,13 +92,13 @@ fn proved(side: Side, nonces: &Nonces) -> Vec<u8> {
     [side, nonces.as_flattened()].concat()
 }
 
-/// A new nonce, and the headers of a hello or of its response with it.
+/// Generates a nonce, and the headers that carry it in a hello request or response.
 pub(super) fn hello() -> (Nonce, HeaderMap) {
     let nonce = uuid::Uuid::new_v4().into_bytes();
     (nonce, HeaderMap::from_iter([(VERSIONS_HEADER, visible(VERSIONS.to_string())), (NONCE_HEADER, encoded(&nonce))]))
 }
 
-/// The versions and the nonce of the other side's hello.
+/// Parses the protocol versions and the nonce from the other node's first handshake message.
 pub(super) fn read_hello(headers: &HeaderMap) -> Option<(Versions, Nonce)> {
     let (min, max) = headers.get(VERSIONS_HEADER)?.to_str().ok()?.split_once('-')?;
     Some((

@@ -1,4 +1,4 @@
-//! The peer listener: checks who connects, and passes the messages of nodes to the [`PeerService`].
+//! The peer listener, which authenticates other nodes and passes their messages to the [`PeerService`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,19 +30,19 @@ use super::handshake::{
 };
 use crate::connection::{SendfileQueue, sendfile_socket, tls_required};
 
-/// Open connections. A node needs about five to each other node.
+/// The maximum number of open connections. A node needs about five to each other node.
 const CONNECTIONS_MAX: usize = 1_024;
-/// Calls at a time on one connection with HTTP/2.
+/// The maximum number of concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 100_000;
-/// The time for receiving a message.
+/// The timeout for receiving a message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The body of the response to a caller without TLS. A node shows its `detail`.
+/// The response body for a caller that connects without TLS. The calling node reports the `detail`.
 const USE_TLS: &str = "{\"detail\":\"this peer listener needs TLS: set tls.peer.certificate.file, tls.peer.key.file and tls.peer.ca.file\"}\n";
 
 type Answer = Response<PeerResponseBody>;
 
-/// Answers other nodes until `shutdown` completes. Calls in progress are cut off then.
+/// Serves other nodes until `shutdown` completes, and then aborts the requests in progress.
 pub fn serve(
     listener: TcpListener,
     secret: PeerSecret,
@@ -69,7 +69,7 @@ pub fn serve(
     })
 }
 
-/// How far the handshake of a connection has come.
+/// The progress of a connection's handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     New,
@@ -82,7 +82,7 @@ struct Connection {
     secret: PeerSecret,
     service: Arc<PeerService>,
     stage: Mutex<Stage>,
-    /// `None` if the connection cannot send files.
+    /// The queue of file ranges to send with `sendfile`; `None` if the connection cannot use `sendfile`.
     files: Option<Arc<SendfileQueue>>,
 }
 
@@ -120,7 +120,7 @@ impl Connection {
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES);
-        // Each long poll of a client can have a call, and cancels it when it ends.
+        // Each client long poll can have a peer request open, and cancels that request when the poll ends.
         shared
             .max_concurrent_streams(STREAMS_MAX)
             .max_pending_accept_reset_streams(STREAMS_MAX as usize)
@@ -156,7 +156,7 @@ impl Connection {
         let Some((versions, callers_nonce)) = handshake::read_hello(headers) else {
             return refuse(
                 StatusCode::BAD_REQUEST,
-                "a hello needs the headers Tidegate-Peer-Versions and Tidegate-Nonce",
+                "inter-node handshake failed: a hello needs the headers Tidegate-Peer-Versions and Tidegate-Nonce",
             );
         };
         if VERSIONS.highest_common(versions).is_none() {
@@ -180,11 +180,11 @@ impl Connection {
     }
 
     async fn call(&self, request: Request<Incoming>) -> Answer {
-        // The cluster's own calls, and with them replication, use HTTP/1.1.
+        // Cluster-internal requests, including replication, use HTTP/1.1.
         let is_own = request.version() == Version::HTTP_11;
         let body = request.into_body();
         let Ok(Ok(message)) = timeout(MESSAGE_TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await else {
-            return refuse(StatusCode::BAD_REQUEST, "the message is too large or incomplete");
+            return refuse(StatusCode::BAD_REQUEST, "the inter-node message is too large or incomplete");
         };
         let response = match self.service.answer(&message.to_bytes()).await {
             Ok(response) => response,
@@ -203,18 +203,18 @@ impl Connection {
 }
 
 fn accept(headers: HeaderMap) -> Answer {
-    let mut answer = Answer::default();
-    *answer.headers_mut() = headers;
-    answer
+    let mut response = Answer::default();
+    *response.headers_mut() = headers;
+    response
 }
 
-/// A problem (RFC 9457) that ends the connection.
+/// Builds an error response (RFC 9457) that closes the connection.
 fn refuse(status: StatusCode, detail: &str) -> Answer {
     metrics::counter!("tidegate_peer_refusals_total").increment(1);
     let problem = serde_json::json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
-    let mut answer = Response::new(Bytes::from(format!("{problem}\n")).into());
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    answer
+    let mut response = Response::new(Bytes::from(format!("{problem}\n")).into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
 }

@@ -1,4 +1,4 @@
-//! Calls between nodes over HTTP: the peer listener, and the transport that calls it.
+//! Communication between nodes over HTTP: the peer listener, and the transport that sends requests to it.
 //!
 //! ```text
 //!   POST /peer/hello   the caller's message versions and nonce   ──>   the listener's versions and nonce
@@ -6,9 +6,10 @@
 //!   POST /peer/call    a message of tidegate_cluster::peer       ──>   its response          any number of times
 //! ```
 //!
-//! The proofs hold for one connection. The secret is never sent, and no message is read or sent before both proofs are
-//! checked. With [TLS](tidegate_listener::tls), both ends first prove a certificate of the cluster's authority. Without
-//! it, the network between the nodes has to be trusted.
+//! Each end proves that it knows the cluster secret without sending the secret. The proofs are valid for one
+//! connection, and no message is read or sent until both are verified. With [TLS](tidegate_listener::tls), both ends
+//! first present a certificate from the cluster's certificate authority. Without TLS, the network between the nodes
+//! must be trusted.
 
 mod body;
 mod handshake;

@@ -1,7 +1,7 @@
-//! The [`Transport`] over HTTP: proved connections to each address.
+//! Implements [`Transport`] over HTTP, with authenticated connections to each peer address.
 //!
-//! The cluster's own calls use a pool of connections with HTTP/1.1, one call at a time, so that a heartbeat never waits
-//! behind records. All calls for clients share one connection with HTTP/2.
+//! Cluster-internal requests use a pool of HTTP/1.1 connections, each with one request at a time, so that a heartbeat
+//! between nodes never waits behind records. All requests forwarded for clients share one HTTP/2 connection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
@@ -35,19 +35,19 @@ use super::handshake::{
     WINDOW_BYTES,
 };
 
-/// Idle connections that are kept for one address.
+/// The maximum number of idle connections kept for one address.
 const IDLE_CONNECTIONS_MAX: usize = 8;
-/// Connections that are being made to one address.
+/// The maximum number of concurrent connection attempts to one address.
 const CONNECTING_MAX: usize = 8;
-/// Lookups of one address that are running.
+/// The maximum number of concurrent DNS lookups for one address.
 const LOOKUPS_MAX: usize = 2;
-/// The time for getting the shared connection. It ends before a silent node is fenced, so that a call is known not to
-/// have been sent.
+/// The timeout for obtaining the HTTP/2 connection that forwards client requests to a node. It expires before an
+/// unresponsive node is fenced, so the caller knows that its request was never sent.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
 
-/// Why a call has no response.
+/// Why a request got no response.
 struct Failed {
     failure: CallFailure,
     reason: String,
@@ -63,7 +63,7 @@ enum Connection {
 }
 
 impl Connection {
-    /// If the connection is closed, the error has the request.
+    /// Sends a request. If the connection was already closed, the error hands the request back.
     async fn send(&mut self, mut request: Call) -> Result<Response<Incoming>, TrySendError<Call>> {
         match self {
             Self::Own(connection) => {
@@ -99,24 +99,24 @@ struct IdleConnection {
 /// The connections to one address.
 #[derive(Debug)]
 struct Pool {
-    /// The connection that became idle last is at the end.
+    /// The idle connections, with the most recently used one last.
     idle: Mutex<Vec<IdleConnection>>,
     connecting: Limit,
     lookups: Limit,
-    /// Locked while the connection is being made.
+    /// The HTTP/2 connection that all forwarded client requests share. The lock is held while connecting.
     shared: tokio::sync::Mutex<Option<Shared>>,
 }
 
-/// Where a call goes.
+/// The destination of a request.
 #[derive(Debug, Clone, Copy)]
 struct Target<'a> {
-    /// The address that is connected to.
+    /// The address to connect to, which differs from the advertised address if an override is configured.
     route: &'a str,
-    /// The node's own address, whose host its certificate must have.
+    /// The node's advertised address. The node's certificate must be valid for this host.
     address: &'a str,
 }
 
-/// Calls the peer listeners of other nodes.
+/// Sends requests to the peer listeners of other nodes.
 #[derive(Debug)]
 pub struct HttpTransport {
     secret: PeerSecret,
@@ -126,12 +126,12 @@ pub struct HttpTransport {
 }
 
 impl HttpTransport {
-    /// `routes` are addresses (`host:port`) that are called instead of those of the nodes.
+    /// `routes` overrides the address (`host:port`) at which each listed node is contacted.
     pub fn new(secret: PeerSecret, routes: BTreeMap<NodeId, String>) -> Self {
         Self { secret, tls: None, routes, pools: Mutex::default() }
     }
 
-    /// With `Some`, each connection begins with a TLS handshake.
+    /// Enables TLS for all connections if `tls` is `Some`.
     #[must_use]
     pub fn with_tls(self, tls: Option<Tls>) -> Self {
         Self { tls, ..self }
@@ -142,7 +142,7 @@ impl HttpTransport {
         let mut request = post(handshake::CALL, HeaderMap::new(), message);
         loop {
             let (mut connection, is_new) = if is_shared {
-                // It is not tried twice: the caller repeats what was not sent.
+                // No retry here, because the caller retries requests that were not sent.
                 (timeout(SHARED_TIMEOUT, self.shared(&pool, to)).await.map_err(|_| late())??, true)
             } else if let Some(connection) = pool.take() {
                 (connection, false)
@@ -209,7 +209,7 @@ impl HttpTransport {
         if let Some(pool) = pools.get(address) {
             return Arc::clone(pool);
         }
-        // Addresses come from operators and from nodes that want to join, so pools that are not in use must not gather.
+        // Remove unused pools. Addresses come from operators and joining nodes, so they could accumulate without limit.
         pools.retain(|_, pool| {
             Arc::strong_count(pool) > 1 || pool.idle.lock().iter().any(|idle| idle.since.elapsed() < IDLE_MAX)
         });
@@ -279,7 +279,7 @@ async fn open(
     let (nonce, hello) = handshake::hello();
     let hello = step(&mut connection, handshake::HELLO, hello).await?;
     let hello = handshake::read_hello(&hello).filter(|(versions, _)| VERSIONS.highest_common(*versions).is_some());
-    let nonces = [nonce, hello.ok_or_else(|| rejected("this is no peer listener with a common message version"))?.1];
+    let nonces = [nonce, hello.ok_or_else(|| rejected("not a peer listener, or no common message version"))?.1];
     let proof = step(
         &mut connection,
         handshake::PROOF,
@@ -289,11 +289,11 @@ async fn open(
     if secret.is_proved(Side::Listener, &nonces, &proof) {
         Ok(connection)
     } else {
-        Err(rejected("the listener does not have cluster.secret"))
+        Err(rejected("the listener did not prove that it knows cluster.secret"))
     }
 }
 
-/// Begins HTTP on a stream. Its task ends when the connection is dropped.
+/// Starts HTTP on a stream. The connection's task ends when the connection is dropped.
 async fn begin(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     is_shared: bool,
@@ -319,7 +319,7 @@ async fn begin(
     Ok(Connection::Shared(connection))
 }
 
-/// One request of the handshake. Returns the headers of its response.
+/// Sends one request of the handshake between nodes, and returns the response's headers.
 async fn step(connection: &mut Connection, path: &'static str, headers: HeaderMap) -> Result<HeaderMap, Failed> {
     let answered = async {
         let response = connection
@@ -361,12 +361,12 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
     Err(Failed {
         failure,
         reason: detail
-            .map_or_else(|| format!("this is no peer listener: it answers with status {}", head.status), str::to_owned),
+            .map_or_else(|| format!("this is not a peer listener: it returned status {}", head.status), str::to_owned),
     })
 }
 
-/// The failure of a handshake. With TLS 1.3, a caller learns that its certificate is refused only when it reads the
-/// first response.
+/// Classifies an error from a failed handshake. With TLS 1.3, a node learns that its certificate was rejected only when
+/// it reads the first response.
 fn not_connected(error: &(dyn Error + 'static)) -> Failed {
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
     match causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()) {
@@ -385,7 +385,7 @@ fn not_connected(error: &(dyn Error + 'static)) -> Failed {
 }
 
 fn late() -> Failed {
-    Failed { failure: CallFailure::NotConnected, reason: "no connection was made in time".to_owned() }
+    Failed { failure: CallFailure::NotConnected, reason: "the connection attempt timed out".to_owned() }
 }
 
 fn broken(error: impl std::fmt::Display) -> Failed {

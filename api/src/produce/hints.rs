@@ -1,7 +1,7 @@
-//! Hints: what the client probably meant with a request that fails. A hint is added to the `detail` of the problem.
+//! Adds hints for common beginner mistakes to the `detail` of an error response.
 //!
-//! Each row is a mistake that newcomers make. [`PATHS`] knows methods, paths and content types, [`BODIES`] what is sent
-//! in place of `{"records":[…]}`, [`LINES`] what is sent in place of a record on one line, [`VALUES`] in place of a
+//! Each table row covers one mistake. [`PATHS`] covers wrong methods, paths and content types. [`BODIES`] covers bodies
+//! that should be `{"records":[…]}`, [`LINES`] lines that should be a record, and [`VALUES`] text that should be a JSON
 //! value.
 
 use axum::http::Method;
@@ -15,16 +15,18 @@ use ErrorCode::{
     MethodNotAllowed as NoMethod, RouteNotFound as NoPath, TopicNotFound as NoTopic, UnsupportedMediaType as WrongType,
 };
 
-/// A hint repeats parts of the path, but no long ones.
+/// Hints quote parts of the path, so a path longer than this gets no hint.
 const PATH_BYTES_MAX: usize = 300;
-/// Any method.
+/// The wildcard that matches any HTTP method in the table of hints.
 const ANY: &str = "*";
 
-const OTHER_CONTENT: &str = "one record a line (application/x-ndjson) goes to POST /v1/topics/{topic}/records/stream, \
+const OTHER_CONTENT: &str = "one record per line (application/x-ndjson) goes to \
+    POST /v1/topics/{topic}/records/stream, \
     plain events and lines to POST /v1/topics/{topic}/values, any other content to POST /v1/topics/{topic}/raw";
 
-/// Code, method, path and hint. The first row that matches is used. `{name}` matches one segment of the path and is
-/// replaced in the hint, `**` matches any rest, and `{path}` in a hint is the whole path.
+/// Hints to append to error messages, as (error code, method, path pattern, hint). The first matching row is used.
+/// `{name}` matches one path segment and is replaced in the hint, `**` matches any rest, and `{path}` in a hint is the
+/// whole path.
 const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
     (
         NoMethod,
@@ -82,7 +84,7 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         NoPath,
         "GET",
         "/v1/topics/{topic}/partitions/{partition}",
-        "GET /v1/topics/{topic}/partitions/{partition}/records?offset=0 reads it, GET /v1/topics/{topic}/partitions/{partition}/offsets tells its bounds",
+        "GET /v1/topics/{topic}/partitions/{partition}/records?offset=0 reads it, GET /v1/topics/{topic}/partitions/{partition}/offsets returns its offset range",
     ),
     (
         NoPath,
@@ -94,7 +96,7 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         NoPath,
         ANY,
         "/v1/topics/{topic}/offsets",
-        "GET /v1/topics/{topic}/partitions/0/offsets tells those of a partition",
+        "GET /v1/topics/{topic}/partitions/0/offsets returns a partition's offsets",
     ),
     (NoPath, ANY, "/v1/topics/{topic}/config", "GET /v1/topics/{topic} shows it, PATCH /v1/topics/{topic} changes it"),
     (NoPath, "GET", "/v1/topics/{topic}/{other}", "GET /v1/topics/{topic}/partitions/0/records?offset=0 reads records"),
@@ -108,12 +110,12 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         "PUT /v1/groups/{group}/members/{member} joins a group, GET /v1/groups/{group} describes it",
     ),
     (NoPath, ANY, "/consumers/**", "PUT /v1/groups/{group}/members/{member} joins a consumer group"),
-    (NoPath, ANY, "/v3/**", "of the Kafka REST proxy's API, the node has producing in version 2: POST /topics/{name}"),
-    (NoPath, ANY, "/topics/**", "it is /v1{path}"),
-    (NoPath, ANY, "/cluster/**", "it is /v1{path}"),
-    (NoPath, ANY, "/nodes/**", "it is /v1{path}"),
-    (NoPath, ANY, "/health/**", "GET /livez tells whether the node is alive, GET /readyz whether it takes calls"),
-    (NoPath, ANY, "/healthz", "GET /livez tells whether the node is alive, GET /readyz whether it takes calls"),
+    (NoPath, ANY, "/v3/**", "only the Kafka REST proxy's version 2 produce API is supported: POST /topics/{name}"),
+    (NoPath, ANY, "/topics/**", "use /v1{path}"),
+    (NoPath, ANY, "/cluster/**", "use /v1{path}"),
+    (NoPath, ANY, "/nodes/**", "use /v1{path}"),
+    (NoPath, ANY, "/health/**", "use GET /livez to check liveness, or GET /readyz to check readiness"),
+    (NoPath, ANY, "/healthz", "use GET /livez to check liveness, or GET /readyz to check readiness"),
     (NoPath, ANY, "/**", "GET /openapi.json lists all paths, and /docs/ describes them"),
     (NoTopic, "POST", "/v1/topics/{topic}/records/**", "PUT /v1/topics/{topic} creates it"),
     (NoTopic, "POST", "/v1/topics/{topic}/raw", "PUT /v1/topics/{topic} creates it"),
@@ -135,16 +137,16 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         "/v1/topics/{topic}/partitions/{partition}/batches",
         "JSON goes to POST /v1/topics/{topic}/partitions/{partition}/records",
     ),
-    (WrongType, "POST", "/v1/topics/{topic}/values", "POST /v1/topics/{topic}/raw takes any content as one value"),
+    (WrongType, "POST", "/v1/topics/{topic}/values", "POST /v1/topics/{topic}/raw stores any content as one value"),
     (WrongType, "POST", "/v1/topics/{topic}/records", OTHER_CONTENT),
     (WrongType, "POST", "/v1/topics/{topic}/partitions/{partition}/records", OTHER_CONTENT),
 ];
 
-/// The kind of text in a body, by its beginning.
+/// What a body appears to be, judging by how it starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Shape {
     Nothing,
-    /// `{"records":…`.
+    /// An object that starts with `{"records":`.
     Envelope,
     /// One record without `{"records":[…]}` around it.
     Record,
@@ -153,7 +155,7 @@ enum Shape {
     List,
     /// An object whose quotes a shell has removed.
     Unquoted,
-    /// The first line of an object that has more lines.
+    /// The first line of a multi-line JSON object.
     Opened,
     /// Any other object.
     Object,
@@ -168,9 +170,9 @@ const BODIES: &[(Shape, &str)] = &[
     (Shape::List, r#"wrap it: {"records":[…]}; plain events go as they are to POST /v1/topics/{topic}/values"#),
     (
         Shape::Objects,
-        r#"wrap them: {"records":[…]}; or send one record a line to POST /v1/topics/{topic}/records/stream, plain events to POST /v1/topics/{topic}/values"#,
+        r#"wrap them: {"records":[…]}; or send one record per line to POST /v1/topics/{topic}/records/stream, plain events to POST /v1/topics/{topic}/values"#,
     ),
-    (Shape::Unquoted, "the shell has taken the quotes away: put single quotes around the body"),
+    (Shape::Unquoted, "the shell removed the quotes: put single quotes around the body"),
     (Shape::Object, r#"wrap it: {"records":[{"value":…}]}; or send it as it is to POST /v1/topics/{topic}/values"#),
     (Shape::Text, r#"wrap it: {"records":[{"text":"…"}]}; or send it as it is to POST /v1/topics/{topic}/raw"#),
 ];
@@ -179,9 +181,9 @@ const BODIES: &[(Shape, &str)] = &[
 const LINES: &[(Shape, &str)] = &[
     (Shape::Envelope, r#"each line is one record; {"records":[…]} goes to POST /v1/topics/{topic}/records"#),
     (Shape::List, "each line is one record, without a list around them"),
-    (Shape::Objects, "each record has a line of its own; curl keeps the line ends with --data-binary, not with -d"),
-    (Shape::Unquoted, "the shell has taken the quotes away: put single quotes around the body"),
-    (Shape::Opened, "a whole record stands on one line"),
+    (Shape::Objects, "put each record on its own line; curl keeps line breaks with --data-binary, not with -d"),
+    (Shape::Unquoted, "the shell removed the quotes: put single quotes around the body"),
+    (Shape::Opened, "each record must be on one line"),
     (Shape::Object, r#"wrap it: {"value":…}; or send the lines as they are to POST /v1/topics/{topic}/values"#),
     (Shape::Text, LINES_OF_TEXT),
 ];
@@ -191,9 +193,9 @@ const LINES_OF_TEXT: &str =
 
 /// Hints for a line that should be a JSON value.
 const VALUES: &[(Shape, &str)] = &[
-    (Shape::Objects, "each value has a line of its own; curl keeps the line ends with --data-binary, not with -d"),
-    (Shape::Unquoted, "the shell has taken the quotes away: put single quotes around the body"),
-    (Shape::Opened, "a whole value stands on one line, unless the body is sent with Content-Type: application/json"),
+    (Shape::Objects, "put each value on its own line; curl keeps line breaks with --data-binary, not with -d"),
+    (Shape::Unquoted, "the shell removed the quotes: put single quotes around the body"),
+    (Shape::Opened, "each value must be on one line, unless the body is sent with Content-Type: application/json"),
     (Shape::List, LINES_OF_TEXT),
     (Shape::Text, LINES_OF_TEXT),
 ];
@@ -249,7 +251,7 @@ fn path_hint(code: ErrorCode, method: &str, path: &str) -> Option<String> {
     Some(hint.replace("{path}", path))
 }
 
-/// The names in `pattern` with the segments of `path` that they stand for; `None` if the path does not match.
+/// Matches `path` against `pattern`, and returns each `{name}` with its segment; `None` if the path does not match.
 fn names<'n, 'p>(pattern: &'n str, path: &'p str) -> Option<Vec<(&'n str, &'p str)>> {
     let mut wanted = pattern.split('/');
     let mut given = path.split('/');
@@ -264,18 +266,18 @@ fn names<'n, 'p>(pattern: &'n str, path: &'p str) -> Option<Vec<(&'n str, &'p st
     }
 }
 
-/// Adds a hint to the problem with a body that should be `{"records":[…]}`.
+/// Adds a hint to an error about a body that should be `{"records":[…]}`.
 pub(crate) fn on_body(error: ApiError, text: &str, topic: &str) -> ApiError {
     let shape = match Shape::of(text) {
-        // The envelope exists, but an unknown field stands before `records`.
+        // The envelope is there, but an unknown field precedes `records`.
         Shape::Object if text.contains("\"records\"") => Shape::Envelope,
         shape => shape,
     };
     on_shape(error, shape.hint(BODIES), topic)
 }
 
-/// Adds the position `at` in `text` to a problem. If `text` is one line of a stream, [`on_line`] adds the line's
-/// number.
+/// Adds the line and column of byte `at` in `text` to an error. If `text` is one line of a stream, [`on_line`] adds the
+/// line number.
 pub(crate) fn placed(problem: ApiError, text: &str, at: usize, is_one_line: bool) -> ApiError {
     let (line, column) = line_and_column(text, at);
     let problem = problem.with("column", column);
@@ -285,17 +287,17 @@ pub(crate) fn placed(problem: ApiError, text: &str, at: usize, is_one_line: bool
     problem.rephrased(|detail| format!("line {line}, column {column}: {detail}")).with("line", line)
 }
 
-/// Adds the number of the line, and a hint, to the problem with a line of a stream.
+/// Adds the line number and a hint to an error about a line of a stream.
 pub(crate) fn on_line(error: ApiError, line: u64, text: &[u8], topic: &str) -> ApiError {
     on_numbered(error, line, text, topic, LINES)
 }
 
-/// Adds the number of the line, and a hint, to the problem with a line that should be a JSON value.
+/// Adds the line number and a hint to an error about a line that should be a JSON value.
 pub(crate) fn on_value_line(error: ApiError, line: u64, text: &[u8]) -> ApiError {
     on_numbered(error, line, text, "", VALUES)
 }
 
-/// Adds a hint to the problem with a body of JSON values.
+/// Adds a hint to an error about a body of JSON values.
 pub(crate) fn on_values(error: ApiError, text: &str) -> ApiError {
     let shape = Some(Shape::of(text)).filter(|shape| matches!(shape, Shape::Unquoted | Shape::List | Shape::Text));
     on_shape(error, shape.and_then(|shape| shape.hint(VALUES)), "")
@@ -321,7 +323,7 @@ fn on_shape(error: ApiError, hint: Option<&str>, topic: &str) -> ApiError {
 }
 
 impl ApiError {
-    /// Adds a clause to the detail.
+    /// Appends `clause`, such as a hint, to the error message.
     #[must_use]
     pub(crate) fn adding(self, clause: &str) -> Self {
         self.rephrased(|detail| format!("{detail}; {clause}"))
@@ -360,7 +362,7 @@ mod tests {
         assert_eq!(path_hint(NoPath, "GET", "/v1/topics/").unwrap(), "leave out the slash at the end: /v1/topics");
     }
 
-    /// The kind of a text is found by its beginning, and each kind has a hint.
+    /// A malformed body is classified by how it starts, and each class has a hint.
     #[test]
     fn shapes_are_found() {
         for (text, shape) in [

@@ -1,4 +1,4 @@
-//! The headers that make a produce safe to repeat, in requests and responses.
+//! Parses and writes the headers that make a produce request safe to retry.
 //!
 //! | request | on | response |
 //! |---|---|---|
@@ -26,19 +26,20 @@ pub(crate) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id"
 pub(crate) const PRODUCER_SEQ: HeaderName = HeaderName::from_static("producer-seq");
 const PRODUCER_NEXT_SEQ: HeaderName = HeaderName::from_static("producer-next-seq");
 const PRODUCER_DUPLICATE: HeaderName = HeaderName::from_static("producer-duplicate");
-/// A transaction writes only by its steps. If this header were ignored, a client would believe in one.
+/// A header that produce requests must not have, because transactions have their own routes. If it were ignored, a
+/// client could wrongly assume that its produce was transactional.
 const TRANSACTION_ID: HeaderName = HeaderName::from_static("transaction-id");
-/// All headers that [`read_identity`] reads.
+/// The request headers that are checked when a produce request is identified for deduplication.
 static IDENTITY_HEADERS: [HeaderName; 5] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQ, TRANSACTION_ID];
 
-/// The header that makes a request safe to repeat.
+/// The header that makes a request safe to retry.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "it is a schema")]
 pub(crate) struct KeyHeader {
-    /// A unique value for the request, such as a UUID. A repeated request with the same key is not written again within
-    /// the window (`Idempotency-Window`, in seconds). Its response has the offsets of the first write, and
-    /// `Idempotency-Replayed: true`.
+    /// A unique value for the request, such as a UUID. A retry with the same key creates no duplicates if it arrives
+    /// within the idempotency window (response header `Idempotency-Window`, in seconds). The retry returns the offsets
+    /// of the first write, with `Idempotency-Replayed: true`.
     #[param(
         rename = "Idempotency-Key",
         required = false,
@@ -50,7 +51,7 @@ pub(crate) struct KeyHeader {
     key: Option<String>,
 }
 
-/// The headers that make requests to one partition safe to repeat, and keep the order of their records: all three, or
+/// The headers that make requests to one partition safe to retry and keep their records in order. Send all three or
 /// none.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
@@ -66,8 +67,8 @@ pub(crate) struct ProducerHeaders {
         pattern = "^[!-~]+$"
     )]
     id: Option<String>,
-    /// The producer's epoch. Requests with an epoch below the current one are refused. Sequences begin at 0 in each
-    /// epoch. Clients choose epochs up to 32767 themselves; `bindProducer` assigns higher ones.
+    /// The producer's epoch. Requests with an epoch lower than the current one are rejected. Sequences start at 0 in
+    /// each epoch. Clients can choose epochs up to 32767 themselves; `bindProducer` assigns higher ones.
     #[param(
         rename = "Producer-Epoch",
         required = false,
@@ -76,25 +77,23 @@ pub(crate) struct ProducerHeaders {
         maximum = 9_007_199_254_740_991_i64
     )]
     epoch: Option<i64>,
-    /// The sequence of the first record: the number of records that the producer sent to the partition earlier in this
-    /// epoch. After 2147483647 follows 0. The response has the next sequence in `Producer-Next-Seq`, and
-    /// `Producer-Duplicate: true` if the records were written before.
+    /// The sequence number of the first record, which is the number of records that the producer has already sent to
+    /// the partition in this epoch. It wraps from 2147483647 to 0. The response gives the next sequence in
+    /// `Producer-Next-Seq`, and has `Producer-Duplicate: true` if the records had already been written.
     #[param(rename = "Producer-Seq", required = false, nullable = false, minimum = 0, maximum = 2_147_483_647)]
     sequence: Option<i32>,
 }
 
-/// The target of a produce.
+/// What a produce request writes to, which determines the deduplication headers that it may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestTarget {
-    /// A topic.
     Topic,
-    /// A partition.
     Partition,
-    /// A partition, for stored batches. They can name their producer themselves.
+    /// A partition that receives stored batches, which can carry their own producer id.
     Batches,
 }
 
-/// Reads the identity of a request.
+/// Parses the headers that identify a request for deduplication: an idempotency key, or the producer headers.
 ///
 /// # Errors
 /// 400 `malformed-header`, `producer-headers-need-partition`.
@@ -109,13 +108,13 @@ pub(crate) fn read_identity(
     if headers.contains_key(TRANSACTION_ID) {
         return Err(ApiError::malformed_header(
             TRANSACTION_ID.as_str(),
-            "a transaction writes with PUT /v1/transactions/{id}/steps/{step}",
+            "not supported; write to a transaction with PUT /v1/transactions/{id}/steps/{step}",
         ));
     }
     let key = only(headers, &IDEMPOTENCY_KEY)?;
     let numbered = [PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQ].into_iter().find(|name| headers.contains_key(name));
     if let (Some(name), Some(_)) = (&numbered, key) {
-        return Err(ApiError::malformed_header(name.as_str(), "a request has this or an idempotency-key, not both"));
+        return Err(ApiError::malformed_header(name.as_str(), "cannot be combined with an idempotency-key"));
     }
     let (identity, name) = match (key, numbered) {
         (None, None) => return Ok(RequestIdentity::None),
@@ -125,31 +124,31 @@ pub(crate) fn read_identity(
     if acks == Acks::None {
         return Err(ApiError::malformed_header(
             name.as_str(),
-            "with acks=none nobody learns whether it is to be sent again",
+            "cannot be used with acks=none, because the client would not know whether to retry",
         ));
     }
     Ok(identity)
 }
 
-/// Reads the key of a transaction.
+/// Parses a transaction's idempotency key.
 ///
 /// # Errors
-/// 400 `malformed-header`, also for the other headers of an identity.
+/// 400 `malformed-header`, also if producer headers or `Transaction-Id` are present.
 pub(crate) fn read_key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     if let Some(name) = headers.keys().find(|name| **name != IDEMPOTENCY_KEY && IDENTITY_HEADERS.contains(name)) {
-        return Err(ApiError::malformed_header(name.as_str(), "a transaction is repeated with an idempotency-key"));
+        return Err(ApiError::malformed_header(name.as_str(), "not valid in a transaction; use an idempotency-key"));
     }
     only(headers, &IDEMPOTENCY_KEY)?.map(|key| visible(&IDEMPOTENCY_KEY, key)).transpose()
 }
 
-/// The producer that a frame names. Nothing is checked yet.
+/// The producer id, epoch and sequence of a WebSocket `produce` frame, before validation.
 pub(crate) struct FrameProducer {
     pub(crate) id: String,
     pub(crate) epoch: u64,
     pub(crate) sequence: u32,
 }
 
-/// Reads the identity of a `produce` frame, which has the headers as fields.
+/// Parses the deduplication fields of a `produce` frame, which correspond to the HTTP headers.
 ///
 /// # Errors
 /// 422 `validation-failed`.
@@ -167,38 +166,36 @@ pub(crate) fn frame_identity(
     match (key, producer) {
         (None, None) => Ok(RequestIdentity::None),
         _ if acks == Acks::None => {
-            Err(ApiError::invalid("/acks", "needs-ack", "a frame that may be sent again needs an acknowledgement"))
+            Err(ApiError::invalid("/acks", "needs-ack", "an idempotent produce cannot use acks=none"))
         }
-        (Some(_), Some(_)) => Err(ApiError::invalid(
-            "/producer",
-            "at-most-one-of",
-            "a frame has a producer or an idempotency_key, not both",
-        )),
+        (Some(_), Some(_)) => {
+            Err(ApiError::invalid("/producer", "at-most-one-of", "specify a producer or an idempotency_key, not both"))
+        }
         (Some(key), None) => name("/idempotency_key", key).map(RequestIdentity::Key),
         (None, Some(FrameProducer { id, epoch, sequence })) => {
             let numbers = Offset::new(epoch).map(Offset::to_i64).zip(i32::try_from(sequence).ok());
             let (epoch, sequence) = numbers
-                .ok_or_else(|| ApiError::invalid("/producer", "out-of-range", "epoch is below 2^53, seq below 2^31"))?;
+                .ok_or_else(|| ApiError::invalid("/producer", "out-of-range", "epoch must be < 2^53 and seq < 2^31"))?;
             Ok(RequestIdentity::Sequence { producer: name("/producer/id", id)?, epoch, sequence })
         }
     }
 }
 
-/// Reads the producer headers, of which `name` is one.
+/// Parses the producer headers. `name` is one that the request has, and is used in errors.
 fn read_sequence(headers: &HeaderMap, target: RequestTarget, name: &HeaderName) -> Result<RequestIdentity, ApiError> {
     match target {
         RequestTarget::Topic => {
-            let detail = "records are numbered in each partition by itself, so the path has to name one";
+            let detail = "sequence numbers are per partition, so the path must name a partition";
             return Err(ApiError::new(ErrorCode::ProducerHeadersNeedPartition, detail).with("header", name.as_str()));
         }
         RequestTarget::Batches => {
-            return Err(ApiError::malformed_header(name.as_str(), "a stored batch says itself who sends it"));
+            return Err(ApiError::malformed_header(name.as_str(), "not allowed; set the producer in the batch"));
         }
         RequestTarget::Partition => {}
     }
     let required = |name: &HeaderName| {
         let missing =
-            || ApiError::malformed_header(name.as_str(), "producer-id, producer-epoch and producer-seq come together");
+            || ApiError::malformed_header(name.as_str(), "send producer-id, producer-epoch and producer-seq together");
         only(headers, name)?.ok_or_else(missing)
     };
     Ok(RequestIdentity::Sequence {
@@ -209,38 +206,38 @@ fn read_sequence(headers: &HeaderMap, target: RequestTarget, name: &HeaderName) 
 }
 
 impl ApiError {
-    /// Adds how to repeat a request that may have been written.
+    /// Adds advice on how to safely retry a request that may have been written.
     pub(crate) fn with_retry_advice(self, retry_by: Option<RetryBy>) -> Self {
         match retry_by {
-            Some(RetryBy::Key) if self.side_effects() == SideEffects::Possible => self.adding(
-                "send the same request with the same Idempotency-Key again: what is written is not written again",
-            ),
-            Some(RetryBy::Sequence) if self.side_effects() == SideEffects::Possible => self.adding(
-                "send the same records with the same epoch and sequence again: what is written is not written again",
-            ),
+            Some(RetryBy::Key) if self.side_effects() == SideEffects::Possible => {
+                self.adding("retry the same request with the same Idempotency-Key, which creates no duplicates")
+            }
+            Some(RetryBy::Sequence) if self.side_effects() == SideEffects::Possible => {
+                self.adding("retry the same records with the same epoch and sequence, which creates no duplicates")
+            }
             _ => self,
         }
     }
 }
 
-/// The headers of the response to a request that can be repeated.
+/// The response headers of an idempotent request.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IdempotencyHeaders {
-    /// The shortest time for which a partition remembers the key, in milliseconds.
+    /// The minimum time for which the written partitions remember the idempotency key, in milliseconds.
     key_window_ms: Option<i64>,
     partitions: usize,
-    /// The partitions to which an earlier request had written the records.
+    /// The number of partitions in which an earlier request had already written the records.
     duplicates: usize,
     next_sequence: Option<i32>,
 }
 
 impl IdempotencyHeaders {
-    /// The headers of a transaction. It is replayed as a whole, like one partition.
+    /// The headers for a transaction, which is deduplicated as a whole, like a write to one partition.
     pub(crate) fn of_transaction(key_window_ms: Option<i64>, is_replay: bool) -> Self {
         Self { key_window_ms, partitions: 1, duplicates: is_replay.into(), next_sequence: None }
     }
 
-    /// Counts the response to a request, or to one piece of it.
+    /// Updates the headers with the result of one write. A streamed request makes several writes.
     pub(crate) fn add(&mut self, response: &ProduceResponse) {
         self.next_sequence = response.next_sequence;
         for receipt in response.partitions.iter().filter_map(|partition| partition.receipt.as_ref()) {
@@ -259,7 +256,7 @@ impl IdempotencyHeaders {
         headers
     }
 
-    /// Adds the headers to those of a response.
+    /// Adds the idempotency headers to `headers`.
     pub(crate) fn write(self, headers: &mut HeaderMap) {
         let is_duplicate = self.partitions > 0 && self.duplicates == self.partitions;
         if let Some(window_ms) = self.key_window_ms {
@@ -282,7 +279,7 @@ fn only<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Result<Option<&'h Head
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     if values.next().is_some() {
-        return Err(ApiError::malformed_header(name.as_str(), "it stands more than once"));
+        return Err(ApiError::malformed_header(name.as_str(), "must not appear more than once"));
     }
     Ok(first)
 }
@@ -372,7 +369,8 @@ mod tests {
         }
     }
 
-    /// A response is marked as a duplicate only if nothing was written, and has the shortest window of its partitions.
+    /// A response is marked as a duplicate only if nothing was written. It reports the shortest deduplication window
+    /// among its partitions.
     #[test]
     fn responses_tell_duplicates() {
         let told = |receipts: &[(DuplicateStatus, Option<i64>)], next_sequence| {

@@ -1,4 +1,4 @@
-//! What a produce or a transaction over HTTP shares with one on a socket.
+//! Produce and transaction handling that the HTTP routes and the WebSocket protocol share.
 
 pub(crate) mod hints;
 pub(crate) mod idempotency_headers;

@@ -1,4 +1,4 @@
-//! The problems of a produce: each names the record, and the field that is wrong.
+//! Builds the error responses for produce requests. Each error identifies the invalid record and field.
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
@@ -11,27 +11,27 @@ use super::idempotency_headers::IDEMPOTENCY_KEY;
 use crate::error::{ApiError, status_of};
 use crate::records::read_error::ReadError;
 
-/// Broken rules that one response lists.
+/// The maximum number of violations listed in one response.
 const ERRORS_MAX: usize = 100;
-/// Records whose outcomes one response lists.
+/// The maximum number of per-record outcomes listed in one response.
 const RESULTS_MAX: usize = 10_000;
-/// Characters of a client's text that a response quotes.
+/// The maximum number of characters that a response quotes from the request.
 const QUOTED_MAX: usize = 200;
 
-/// What a JSON text consists of.
+/// The structure of the JSON input, which determines how errors refer to records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// `{"records":[…]}`: problems have the index of their record.
+    /// The input is `{"records":[…]}`. Errors give the index of the invalid record.
     Envelope,
     /// One record, as a line of a stream or the body of a request.
     Record,
-    /// A list of records that has no other fields: problems have the index of their record.
+    /// The input is a bare array of records. Errors give the index of the invalid record.
     List,
-    /// Values that are records by themselves. They have no fields of a record, so problems have no pointers.
+    /// The input is bare values, each of which becomes a record. Errors have no JSON pointer to a record field.
     Values,
 }
 
-/// Why a text could not be produced.
+/// Why the input could not be turned into records.
 #[derive(Debug)]
 pub(crate) enum InputError {
     Read(ReadError),
@@ -50,7 +50,7 @@ impl From<ProduceError> for InputError {
     }
 }
 
-/// The problem with a JSON text that could not be read as records.
+/// Builds the error response for JSON that could not be parsed as records.
 pub(crate) fn read_problem(error: ReadError, text: &str, form: Form, json_depth: usize) -> ApiError {
     match error {
         ReadError::Malformed { at, pointer, reason } => {
@@ -87,7 +87,7 @@ fn shortened(mut quoted: String) -> String {
     quoted
 }
 
-/// The problem of a produce that failed.
+/// Builds the error response for a failed produce request.
 pub(crate) fn produce_problem(error: ProduceError, form: Form) -> ApiError {
     let detail = error.to_string();
     let has_indexes = matches!(form, Form::Envelope | Form::List);
@@ -150,8 +150,8 @@ fn record_json(error: &RecordError, form: Form) -> Value {
     }
 }
 
-/// 504 `partial-write`, with what is known of each record. If there are too many, the response names the partitions
-/// that are written.
+/// 504 `partial-write`, with the outcome of each record. If there are too many records, the response lists the written
+/// partitions instead.
 fn partial_problem(partial: &PartialWrite, detail: String) -> ApiError {
     let problem = ApiError::new(ErrorCode::PartialWrite, detail);
     let problem = if partial.records.len() <= RESULTS_MAX {
@@ -197,8 +197,7 @@ mod tests {
 
     use super::*;
 
-    /// The problem of a partial write tells for each record where it was written, that it was not, or that it may have
-    /// been.
+    /// After a partial write, the error says whether each record was written (and where), was not, or may have been.
     #[test]
     fn partial_writes_tell_each_record() {
         let receipt = AppendReceipt {
@@ -226,8 +225,7 @@ mod tests {
         );
     }
 
-    /// Errors have the pointer and the rule of their record. A response lists 100 of them at most, and tells how many
-    /// there are.
+    /// Each validation error has a JSON pointer and the violated rule. A response lists at most 100, and the total.
     #[test]
     fn broken_rules_are_listed() {
         let error =
@@ -238,7 +236,7 @@ mod tests {
         let expected =
             json!({"index": 99, "pointer": "/records/99/headers/3", "code": "at-most-one-of", "detail": "no"});
         assert_eq!((listed.len(), &listed[99]), (100, &expected));
-        assert_eq!(problem.detail(), "250 records break rules; the first: no");
+        assert_eq!(problem.detail(), "250 records are invalid; the first error: no");
         let problem = produce_problem(ProduceError::Records(errors(1)), Form::Record);
         assert_eq!(
             problem.extras()["errors"],
@@ -251,10 +249,10 @@ mod tests {
             (&problem.extras()["errors"][1]["code"], &problem.extras()["batch"]),
             (&json!("at-most-one-of"), &json!(4))
         );
-        assert_eq!(problem.detail(), "2 records break rules; the first: record 0: no");
+        assert_eq!(problem.detail(), "2 records are invalid; the first error: record 0: no");
     }
 
-    /// A record that is too large is named in an envelope, but not if it is the whole request.
+    /// The error for an oversized record says which record it is, unless the body is that single record.
     #[test]
     fn too_large_records_are_named() {
         let problem = |index, form| produce_problem(ProduceError::TooLarge { index, actual: 9, limit: 8 }, form);
@@ -263,7 +261,7 @@ mod tests {
         assert_eq!(named.detail(), "record 4 takes 9 bytes, more than max.message.bytes = 8");
         for unnamed in [problem(None, Form::Envelope), problem(Some(0), Form::Record)] {
             assert_eq!(
-                (unnamed.extras().get("index"), unnamed.detail().starts_with("what is to be one batch")),
+                (unnamed.extras().get("index"), unnamed.detail().starts_with("the batch for one partition")),
                 (None, true)
             );
         }

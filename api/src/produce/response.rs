@@ -1,4 +1,4 @@
-//! The response to a produce: the offset of each record, and how durable the records are.
+//! Builds the response to a produce request: each record's offset, and the durability that was reached.
 
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
@@ -24,16 +24,16 @@ pub(crate) struct ProduceResponse {
     durability: String,
 }
 
-/// The position of written batches.
+/// The offsets of the written batches.
 #[derive(Debug, serde::Serialize, ToSchema)]
 #[schema(example = json!({"base_offset": 1042, "last_offset": 1050, "durability": "fsync"}))]
 pub(crate) struct BatchesResponse {
-    /// The offset of the first record. Absent with `acks=none`, and for a duplicate whose offsets the partition no
-    /// longer stores.
+    /// The offset of the first record. Absent with `acks=none`, and for a deduplicated retry whose original offsets the
+    /// partition no longer remembers.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) base_offset: Option<u64>,
-    /// The offset of the last record. Absent without `base_offset`.
+    /// The offset of the last record. Absent if `base_offset` is absent.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_offset: Option<u64>,
@@ -42,7 +42,7 @@ pub(crate) struct BatchesResponse {
     pub(crate) durability: &'static str,
 }
 
-/// The result of a stream.
+/// The result of a streamed produce request.
 #[derive(Debug, serde::Serialize, ToSchema)]
 #[schema(example = json!({"committed_records": 2000, "last": [{"partition": 0, "offset": 1041}, {"partition": 1, "offset": 957}]}))]
 pub(crate) struct StreamResponse {
@@ -53,8 +53,8 @@ pub(crate) struct StreamResponse {
     pub(crate) last: Vec<LastOffset>,
 }
 
-/// What a produce waited for, and the weakest durability of its partitions. The receipts tell it, because the topic's
-/// configuration may have changed since.
+/// The durability to report: the weakest among the partitions, and no more than `acks` waited for. It comes from the
+/// append receipts, because the topic's configuration may have changed since.
 pub(crate) fn durability(acks: Acks, produced: &Produced) -> &'static str {
     let is_replicated = |receipt: &AppendReceipt| receipt.durability == Durability::Replicated;
     match acks {
@@ -69,12 +69,12 @@ pub(crate) fn durability(acks: Acks, produced: &Produced) -> &'static str {
     }
 }
 
-/// 200, or 202 if the produce waited for nothing.
+/// The HTTP status of a successful produce: 200, or 202 with `acks=none`.
 pub(crate) fn status(acks: Acks) -> StatusCode {
     if acks == Acks::None { StatusCode::ACCEPTED } else { StatusCode::OK }
 }
 
-/// The response with the place of each record: a [`ProduceResponse`].
+/// Builds the [`ProduceResponse`] with each record's partition and offset.
 pub(crate) fn respond(acks: Acks, produced: &Produced) -> Response {
     let mut headers = IdempotencyHeaders::default();
     headers.add(produced);
@@ -85,7 +85,7 @@ pub(crate) fn respond(acks: Acks, produced: &Produced) -> Response {
     response
 }
 
-/// The place of each record, in the order of the request. Without an acknowledgement there is none.
+/// Each record's partition and offset, in request order. Empty with `acks=none`.
 pub(crate) fn places(produced: &Produced) -> impl Iterator<Item = ProduceResult> {
     let Produced { partitions, records, .. } = produced;
     let mut next: Vec<u64> =
@@ -106,7 +106,7 @@ pub(crate) fn places(produced: &Produced) -> impl Iterator<Item = ProduceResult>
     })
 }
 
-/// The most bytes of a [`ProduceResult`] as JSON, with a comma.
+/// The maximum size of a [`ProduceResult`] as JSON, including a comma.
 pub(crate) const RESULT_BYTES: usize = 80;
 
 fn body(produced: &Produced, durability: &str) -> Vec<u8> {

@@ -16,19 +16,19 @@ use crate::records::read_json::{JsonRecord, read_records};
 use crate::records::read_raw::check_stored_value;
 use crate::request::{Handling, IgnoredFields, is_utf16, require_range, without_bom};
 
-/// How long a produce waits for its acknowledgement, unless the request says.
+/// The default time that a produce waits for its acknowledgement.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 
 /// The acknowledgement that a produce waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum AcksName {
-    /// The durability that the topic promises.
+    /// Wait until the records have the topic's configured durability.
     #[default]
     All,
-    /// The leader's write.
+    /// Wait until the leader has written the records.
     Leader,
-    /// Nothing.
+    /// Do not wait.
     None,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct AckOptions {
 }
 
 impl AckOptions {
-    /// Reads the query parameters.
+    /// Validates a produce request's `acks` and `timeout_ms`, and applies their defaults.
     ///
     /// # Errors
     /// 422 `validation-failed` if the timeout is out of range.
@@ -55,23 +55,24 @@ impl AckOptions {
         Ok(Self { acks, timeout: Duration::from_millis(timeout_ms) })
     }
 
-    /// The options of a produce that waits so.
+    /// Returns produce options with these acknowledgement settings.
     pub(crate) fn options(&self) -> ProduceOptions {
         ProduceOptions { acks: self.acks, timeout: Some(self.timeout), ..ProduceOptions::default() }
     }
 }
 
-/// Reads the `expected_offset` of a produce. `place` is `?` for a query, and `/` for a frame.
+/// Validates `expected_offset`, which makes a produce conditional on where the partition ends. `place` prefixes the
+/// field's name in errors: `?` for a query parameter, `/` for a JSON field.
 ///
 /// # Errors
-/// 422 `validation-failed` if it is no offset, or if the client waits for no answer.
+/// 422 `validation-failed` if the value is not a valid offset, or with `acks=none`.
 pub(crate) fn read_condition(expected: Option<u64>, acks: Acks, place: char) -> Result<Option<Offset>, ApiError> {
     let Some(expected) = expected else { return Ok(None) };
     let invalid = |code, detail: &str| ApiError::invalid(format!("{place}expected_offset"), code, detail);
     if acks == Acks::None {
-        return Err(invalid("needs-acks", "with acks=none nobody learns whether the condition holds"));
+        return Err(invalid("needs-acks", "expected_offset cannot be used with acks=none"));
     }
-    Offset::new(expected).map(Some).ok_or_else(|| invalid("out-of-range", "offsets lie below 2^53"))
+    Offset::new(expected).map(Some).ok_or_else(|| invalid("out-of-range", "offsets must be below 2^53"))
 }
 
 /// Reads `{"records":[…]}` and submits its records.
@@ -88,7 +89,7 @@ pub(crate) fn submit_json(
     let mut produce = gateway.produce(topic, options)?;
     produce.add_content(body);
     if let Some(partition) = partition {
-        // The same records for another partition are another request.
+        // For deduplication, the same records sent to a different partition are a different request.
         produce.add_content(&partition.get().to_be_bytes());
     }
     let mut unknown = UnknownFields::new(handling);
@@ -103,7 +104,7 @@ pub(crate) fn submit_json(
     Ok((pending, unknown.into_ignored()))
 }
 
-/// Adds a record to a produce, or the rule that its fields break.
+/// Adds a record to a produce request or, if the record's fields are invalid, notes the validation error.
 #[inline]
 pub(super) fn push_record(produce: &mut Produce<'_>, record: &JsonRecord<'_>) -> Result<(), InputError> {
     match record.as_new(&record.headers()) {
@@ -113,13 +114,13 @@ pub(super) fn push_record(produce: &mut Produce<'_>, record: &JsonRecord<'_>) ->
     Ok(())
 }
 
-/// JSON is UTF-8. A byte order mark before it is skipped.
+/// Validates the body as UTF-8, skipping a leading byte order mark.
 pub(crate) fn utf8(body: &[u8]) -> Result<&str, ApiError> {
     std::str::from_utf8(without_bom(body)).map_err(|error| {
         let reason = if is_utf16(body) {
-            "it is UTF-16".to_owned()
+            "the body is UTF-16; send UTF-8".to_owned()
         } else {
-            format!("it is no UTF-8 from byte {} on", error.valid_up_to())
+            format!("the body is not valid UTF-8 at byte {}", error.valid_up_to())
         };
         ApiError::malformed_body(reason)
     })
@@ -142,7 +143,7 @@ pub(crate) fn submit_batches(
     json_depth: usize,
 ) -> Result<PendingProduce, ApiError> {
     if body.is_empty() {
-        return Err(ApiError::new(ErrorCode::CorruptBatch, "at least one batch is needed"));
+        return Err(ApiError::new(ErrorCode::CorruptBatch, "nothing to produce: at least one batch is needed"));
     }
     let acks = options.acks;
     let mut produce = gateway.produce(topic, options)?;
@@ -162,7 +163,7 @@ pub(crate) fn submit_batches(
     if acks == Acks::None && produce.is_numbered_batch() {
         return Err(ApiError::malformed_parameter(
             "acks",
-            "with 'none' nobody learns whether a numbered batch is to be sent again",
+            "cannot be 'none' for an idempotent batch, because the client would not know whether to retry",
         ));
     }
     produce.submit().map_err(|error| produce_problem(error, Form::Record))
@@ -172,7 +173,7 @@ pub(crate) fn submit_batches(
 mod tests {
     use super::*;
 
-    /// A produce waits for what the request asks for, within the limits.
+    /// A produce uses the requested `acks` and timeout, and the timeout must be within the node's limit.
     #[test]
     fn timeouts_are_bounded() {
         let limits = Limits::default();

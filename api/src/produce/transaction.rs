@@ -1,4 +1,5 @@
-//! Passes the requests of transactions to the gateway. Each problem points to its part of the request.
+//! Validates transaction requests and passes them to the gateway. Each error points to the part of the request that
+//! caused it.
 
 use std::time::Duration;
 
@@ -24,26 +25,26 @@ use crate::schemas::transactions::{
     WriteStep,
 };
 
-/// The parts of one step.
+/// The maximum number of entries in the `produce` list of one transaction request.
 const PARTS_MAX: usize = 1_000;
 
-/// A step whose records are read.
+/// One write request (step) of a transaction, with its records parsed.
 pub(crate) struct ReadStep {
     step: TransactionStep,
-    /// The problem of the first part that is refused.
+    /// The error for the first rejected entry of the request's `produce` list.
     refusal: Option<ApiError>,
-    /// The topic of each part.
+    /// The topic of each entry in the request's `produce` list.
     topics: Vec<String>,
     member: Option<MemberCursor>,
 }
 
-/// A member, and the cursor to which a step moves it.
+/// A consumer group member, and the positions that the transaction commits for it.
 struct MemberCursor {
     path: GroupMemberPath,
     cursor: GroupCursor,
 }
 
-/// The outcome of a transaction in one request.
+/// The outcome of a single-request transaction.
 pub(crate) struct Executed {
     pub(crate) answer: TransactionCommitted,
     pub(crate) is_replay: bool,
@@ -51,10 +52,11 @@ pub(crate) struct Executed {
 }
 
 impl ReadStep {
-    /// Reads and checks all parts. Only a step that `is_repeatable` is compared with earlier ones.
+    /// Parses and validates a transaction's write request. With `is_repeatable`, its content is also recorded, so that
+    /// a retry can be compared with earlier attempts.
     ///
     /// # Errors
-    /// A wrong group, too many parts, or a cluster without transactions.
+    /// The group is invalid, there are too many parts, or the cluster does not support transactions.
     pub(crate) fn new(
         gateway: &Gateway,
         request: WriteStep,
@@ -95,10 +97,11 @@ impl ReadStep {
         Ok(Self { step, refusal, topics: parts.into_iter().map(|part| part.topic).collect(), member })
     }
 
-    /// Writes the step as a transaction of its own.
+    /// Writes and commits this request as a complete transaction.
     ///
     /// # Errors
-    /// After a problem without side effects, the request commits nothing.
+    /// The request is invalid, or the transaction failed. If the error's `side_effects` is `none`, this request commits
+    /// nothing.
     pub(crate) async fn execute(
         self,
         gateway: &Gateway,
@@ -110,7 +113,7 @@ impl ReadStep {
 
         let done = match (refusal, key) {
             (Some(refusal), None) => return Err(refusal),
-            // A topic may have changed since the first attempt.
+            // An earlier attempt may have committed before a topic changed and made the records invalid.
             (Some(refusal), Some(key)) => gateway.committed_before(&options, key, &step).await?.ok_or(refusal)?,
             (None, _) => match gateway.execute(options, key, step).await {
                 Ok(done) => done,
@@ -125,10 +128,10 @@ impl ReadStep {
         Ok(Executed { answer, is_replay: done.is_replay, key_window_ms: done.key_window_ms })
     }
 
-    /// Writes the step with this number of a long transaction.
+    /// Writes this request as one numbered step of an open multi-request transaction.
     ///
     /// # Errors
-    /// The problem of a part, or of the transaction.
+    /// Some of the records were rejected, or the transaction failed.
     pub(crate) async fn write(
         self,
         gateway: &Gateway,
@@ -143,10 +146,12 @@ impl ReadStep {
     }
 }
 
+/// Validates the options with which a transaction begins.
+///
 /// # Errors
 /// 422 `validation-failed`.
 pub(crate) fn read_options(begin: &BeginTransaction) -> Result<TransactionOptions, ApiError> {
-    let missing = |pointer| ApiError::invalid(pointer, "required", "transactional_id and epoch come together");
+    let missing = |pointer| ApiError::invalid(pointer, "required", "specify both transactional_id and epoch");
     let name = match (&begin.transactional_id, begin.epoch) {
         (None, None) => None,
         (Some(name), Some(epoch)) => Some(NamedProducer { id: read_transactional_id(name)?, epoch }),
@@ -156,7 +161,7 @@ pub(crate) fn read_options(begin: &BeginTransaction) -> Result<TransactionOption
     Ok(TransactionOptions { timeout: begin.timeout_ms.map(Duration::from_millis), name })
 }
 
-/// The answer to the commit of a long transaction.
+/// Builds the response to the commit of a multi-request transaction.
 pub(crate) fn committed(done: &CommittedTransaction) -> TransactionCommitted {
     TransactionCommitted {
         transaction_id: done.id.to_string(),
@@ -167,14 +172,15 @@ pub(crate) fn committed(done: &CommittedTransaction) -> TransactionCommitted {
     }
 }
 
-/// Whether the caller's abort with this result is audited. An owner gets the same reason if an administrator was first.
+/// Whether the caller aborted the transaction as an administrator, which is audited. `reason` alone is not enough,
+/// because the owner sees the same reason if an administrator aborted the transaction first.
 pub(crate) fn is_audited_abort(caller: &Gateway, reason: AbortReason) -> bool {
     reason == AbortReason::Administrator && caller.authorize(Operation::Alter, Resource::CLUSTER).is_ok()
 }
 
 fn read_group(given: TransactionGroup) -> Result<GroupProgress, ApiError> {
     if given.sub.is_some() {
-        let detail = "sub names a member that has joined on this socket, in place of id and member_id";
+        let detail = "sub must name a member that joined on this socket, and cannot be combined with id or member_id";
         return Err(ApiError::invalid("/sub", "not-a-member", detail));
     }
     let id = given.id.ok_or_else(|| ApiError::invalid("/id", "required", "the field 'id' is required"))?;
@@ -195,7 +201,8 @@ fn read_group(given: TransactionGroup) -> Result<GroupProgress, ApiError> {
     }
 }
 
-/// Adds what a retry must repeat, on either transport. Coordinators store its hash, so the form never changes.
+/// Adds the request's content to the hash by which a retry is recognized, over HTTP or WebSocket. Coordinators store
+/// the hash, so this format must never change.
 fn add_content(step: &mut TransactionStep, parts: &[TransactionPart], group: Option<&GroupProgress>) {
     for TransactionPart { topic, partition, expected_offset, records } in parts {
         step.add_content(json!([topic, partition, expected_offset]).to_string().as_bytes());
@@ -225,7 +232,7 @@ fn add_part(
     json_depth: usize,
     unknown: &mut UnknownFields,
 ) -> Result<(), ApiError> {
-    // A problem repeats the name, so its length is checked first.
+    // Errors quote the name, so its length is checked first.
     let name =
         TopicName::new(&part.topic).map_err(|error| ApiError::invalid("/topic", "topic-name", error.to_string()))?;
     if name.is_internal() {
@@ -257,7 +264,7 @@ fn produced_parts(topics: Vec<String>, produced: &[ProduceResponse]) -> Vec<Prod
 async fn step_problem(gateway: &Gateway, failed: StepError, member: Option<MemberCursor>) -> ApiError {
     let mut problem = ApiError::from(failed.error);
     if let Some(MemberCursor { path, cursor }) = member.filter(|_| problem.code() == ErrorCode::OffsetChanged) {
-        // A worker cannot go on without the cursor, so it gets the reason why that is missing.
+        // The client cannot continue without the committed cursor, so a failure to get it is reported instead.
         problem = match gateway.committed_cursor(&path.group, &path.member, &cursor).await {
             Ok(cursor) => problem.with("cursor", path.write_cursor(&cursor)),
             Err(error) => error.into(),

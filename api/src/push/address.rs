@@ -1,14 +1,14 @@
-//! The addresses to which a queue may push.
+//! Decides which IP addresses a queue may push to.
 //!
-//! The ranges are those of IANA's registries of special-purpose IPv4 and IPv6 addresses.
+//! The ranges come from IANA's registries of special-purpose IPv4 and IPv6 addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::LazyLock;
 
 use ipnet::IpNet;
 
-/// No config allows these. Cloud providers serve the credentials of a machine on a link-local address, AWS also
-/// on `fd00:ec2::254` and its neighbours, and Alibaba Cloud on `100.100.100.200`.
+/// Networks that queues may never push to, whatever the config. Cloud providers serve a machine's credentials on a
+/// link-local address, AWS also on `fd00:ec2::254` and its neighbours, and Alibaba Cloud on `100.100.100.200`.
 static NEVER: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
     networks("0.0.0.0/8 100.100.100.200/32 169.254.0.0/16 224.0.0.0/3 ::/128 fd00:ec2::/64 fe80::/10 ff00::/8")
 });
@@ -26,7 +26,7 @@ fn networks(list: &str) -> Vec<IpNet> {
 /// Why a queue may not push to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denied {
-    #[error("its address is link-local, multicast or reserved")]
+    #[error("its address is link-local, multicast or reserved, or belongs to a cloud metadata service")]
     Never,
     #[error("its address is not public, and the cluster config push.allowed.networks does not list it")]
     Private,
@@ -36,11 +36,12 @@ pub(super) enum Denied {
     OwnListener,
 }
 
-/// What an operator allows besides public addresses.
+/// The non-public addresses to which the operator allows queues to push records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Allowed {
     pub(super) networks: Vec<IpNet>,
-    /// A node that only its own machine reaches, and that has no accounts, hides nothing from its clients.
+    /// Whether loopback is allowed. It is if the node listens on loopback and has no accounts, because its clients can
+    /// then reach loopback addresses themselves.
     pub(super) loopback: bool,
 }
 
@@ -58,7 +59,7 @@ impl Allowed {
     }
 }
 
-/// The IPv4 address to which an IPv6 address leads by mapping, NAT64 or 6to4; else the address itself.
+/// The IPv4 address embedded in an IPv4-mapped, NAT64 or 6to4 address; otherwise the address itself.
 pub(super) fn destination(address: IpAddr) -> IpAddr {
     let IpAddr::V6(long) = address else { return address };
     let short = |high: u16, low: u16| IpAddr::V4(Ipv4Addr::from_bits((u32::from(high) << 16) | u32::from(low)));
@@ -74,7 +75,7 @@ pub(super) fn destination(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    /// Each row has the result with https by default, and with http if the operator allows all networks.
+    /// Each address is checked twice: with https and the default config, and with http and all networks allowed.
     #[test]
     fn only_public_and_listed_addresses_are_allowed() {
         let all = Allowed { networks: networks("0.0.0.0/0 ::/0"), loopback: false };

@@ -1,7 +1,7 @@
-//! The connections of one queue to its endpoint.
+//! Manages one push queue's connections to its endpoint.
 //!
-//! A queue keeps its connections open between requests. If the node or the queue's owner has too few, queues close them
-//! after each request and take turns, so that busy queues cannot starve the others.
+//! A queue keeps its connections open between requests. When the node or the queue's owner runs short of connections,
+//! queues close theirs after each request and take turns, so that busy queues cannot starve the others.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use tokio::time::Instant;
 
 use super::endpoint::{HttpClient, IDLE_TIMEOUT};
 
-/// How long a queue waits for a connection before it receives again.
+/// How long a queue waits for a connection before it checks for records again.
 const PERMIT_WAIT: Duration = Duration::from_mins(15);
-/// How long a queue may keep a connection that it has waited for unused, while it receives the record for it.
+/// How long a push queue may keep a new connection unused while it fetches the record to send on it.
 const FIRST_USE_GRACE: Duration = Duration::from_secs(30);
 
-/// Dropping a connection closes its socket.
+/// A connection to a queue's push endpoint. Dropping it closes the socket.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// `None` before the first request.
+    /// The HTTP client that owns the socket; `None` before the first request.
     pub(super) client: Option<HttpClient>,
     _permit: Permits,
 }
@@ -27,9 +27,10 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct Connections {
     of_owner: Limit,
-    /// The queue's own share, so that an endpoint that hangs leaves connections for the other queues of its owner.
+    /// This queue's part of its owner's connection limit, so that a hanging endpoint leaves connections for the same
+    /// user's other queues.
     sub_limit: Limit,
-    /// With the time since which each is idle, the oldest first.
+    /// The idle connections with the time each became idle, oldest first.
     idle: Vec<(Connection, Instant)>,
 }
 
@@ -48,7 +49,7 @@ impl Connections {
         self.idle.pop().map(|(connection, _)| connection).or_else(new)
     }
 
-    /// Waits for one connection of the owner. This is for a queue that has none.
+    /// Waits until the user who owns the queue may open one more connection. Used by a queue that has none.
     pub(super) fn wait_for_permit(&self) -> BoxFuture<'static, Result<Connection, Error>> {
         let limit = self.of_owner.clone();
         Box::pin(async move {
@@ -58,14 +59,16 @@ impl Connections {
         })
     }
 
-    /// Keeps a connection for the next request, unless it has had one and other queues need it.
+    /// Keeps a connection for the next push request. A used connection is closed instead if this queue is over its
+    /// connection limit, or if the owning user's limit is exhausted and another queue is waiting for it.
     pub(super) fn put_back(&mut self, connection: Connection, now: Instant) {
         if connection.client.is_none() || !self.is_contended() {
             self.idle.push((connection, now));
         }
     }
 
-    /// Closes the connections that have been idle for too long, or that other queues need.
+    /// Closes idle push connections that have timed out. If this queue is over its connection limit or another queue is
+    /// waiting for a connection, it also closes every idle connection that has been used.
     pub(super) fn expire(&mut self, now: Instant) {
         let is_contended = self.is_contended();
         self.idle.retain(|(connection, since)| match connection.client {

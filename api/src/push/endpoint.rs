@@ -1,4 +1,4 @@
-//! The connections to one endpoint. Each address is checked when it is connected to.
+//! Sends HTTP requests to a push endpoint, and checks the endpoint's IP address for every new connection.
 
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -26,29 +26,30 @@ use super::message::Message;
 use crate::state::ApiState;
 
 const URL_BYTES_MAX: usize = 2_048;
-/// The part of an answer's body that is read, so that its connection can be used again.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// How much of a response body is read so that the connection can be reused.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An unused connection is closed after this time.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: HeaderName = HeaderName::from_static("tidegate-retry");
 
-/// Decides which addresses the host of one URL may have.
+/// Decides which IP addresses a push URL's host may resolve to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AddressGuard {
     url: Url,
     allowed: Allowed,
-    /// The hosts of the cluster that listen on the URL's port.
+    /// The cluster's own hosts that listen on the push URL's port. Pushing to them is forbidden.
     listeners: Vec<String>,
     lookups: Limit,
 }
 
 impl AddressGuard {
-    /// The guard with the present configs and nodes of the cluster. Its lookups count for `caller`.
+    /// Creates the IP address check for a push URL, from the cluster's current configs and nodes. DNS lookups count
+    /// against `caller`'s limit.
     ///
     /// # Errors
-    /// A sentence about an invalid URL.
+    /// A message that says why the URL is invalid.
     pub(super) fn new(state: &ApiState, caller: &Gateway, url: &str) -> Result<Self, String> {
         let url = Some(url).filter(|url| url.len() <= URL_BYTES_MAX).ok_or("it has more than 2048 bytes")?;
         let url = Url::parse(url).map_err(|error| error.to_string())?;
@@ -56,7 +57,7 @@ impl AddressGuard {
             return Err("it must begin with https:// or http://".to_owned());
         }
         if !url.username().is_empty() || url.password().is_some() {
-            return Err("it must not have a user or a password; the signature proves the sender".to_owned());
+            return Err("it must not contain a user or a password; the signature authenticates the sender".to_owned());
         }
 
         let config = state.config();
@@ -78,14 +79,14 @@ impl AddressGuard {
         Ok(Self { listeners: listeners.collect(), url, allowed, lookups: caller.limit(LimitKind::Lookups).clone() })
     }
 
-    /// The addresses of the host that may be connected to.
+    /// Resolves the push URL's host, and returns the addresses that pushes are allowed to reach.
     ///
     /// # Errors
     /// [`Denied`] if there is none, or why the name was not resolved.
     pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Box<dyn Error + Send + Sync>> {
         let mut own = Vec::new();
         for host in &self.listeners {
-            // A name without an address is no listener, but one without a response may be.
+            // A name that does not resolve cannot be a listener, but a name whose lookup times out might be.
             let found = timeout(LOOKUP_TIMEOUT, lookup_host(host, &self.lookups)).await;
             let found = found.map_err(|_| "the addresses of the cluster's own nodes were not resolved in time")?;
             own.extend(found.into_iter().flatten().map(|address| destination(address.ip())));
@@ -97,7 +98,8 @@ impl AddressGuard {
         if found.is_empty() { Err(refusal.into()) } else { Ok(found) }
     }
 
-    /// A node can listen on all addresses of its machine, and only those can be bound here.
+    /// Rejects disallowed addresses and the cluster's own listeners. A node may listen on every address of its machine,
+    /// so an address that can be bound locally counts as the node's own.
     fn check(&self, address: IpAddr, own: &[IpAddr]) -> Result<(), Denied> {
         self.allowed.check(address, self.url.scheme() == "https")?;
         let address = destination(address);
@@ -106,7 +108,7 @@ impl AddressGuard {
     }
 }
 
-/// The client asks for each new connection to a name.
+/// The HTTP client calls this for each new connection to a host name.
 impl Resolve for AddressGuard {
     fn resolve(&self, _: Name) -> Resolving {
         let guard = self.clone();
@@ -123,7 +125,7 @@ pub fn origin_of(url: &str) -> String {
     Url::parse(url).map(|url| url.origin().ascii_serialization()).unwrap_or_default()
 }
 
-/// An endpoint under one guard. Cheap to clone.
+/// The HTTP endpoint to which a queue pushes records, with the check of its IP addresses. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Endpoint {
     pub(super) guard: Arc<AddressGuard>,
@@ -134,16 +136,18 @@ pub(super) struct Endpoint {
 /// A client that sends one request at a time, so that it has one socket.
 #[derive(Debug)]
 pub(super) struct HttpClient {
-    /// The guard that has checked the socket's address.
+    /// The IP address rules under which this client was created. The client is replaced when they change.
     guard: Arc<AddressGuard>,
     http: reqwest::Client,
 }
 
 impl Endpoint {
+    /// Prepares a queue's push endpoint for sending, including its TLS configuration.
+    ///
     /// # Errors
-    /// A sentence about why the endpoint can get no request.
+    /// A message that says why no request can be sent to the endpoint.
     pub(super) async fn new(guard: AddressGuard, push: &Push) -> Result<Self, String> {
-        // The client does not resolve an address, so the guard would not see it.
+        // The HTTP client does not resolve a literal IP address, so the guard must be called explicitly.
         if host_of(&guard.url).parse::<IpAddr>().is_ok() {
             guard.addresses().await.map_err(|denied| denied.to_string())?;
         }
@@ -154,7 +158,7 @@ impl Endpoint {
         Ok(Self { guard: Arc::new(guard), tls: Arc::new(tls), timeout: Duration::from_millis(push.timeout_ms.into()) })
     }
 
-    /// Returns `earlier` if it has the present guard, and otherwise a new client.
+    /// Reuses the HTTP client `earlier` if it was created under the current IP address rules, or else creates one.
     fn client(&self, earlier: Option<HttpClient>) -> reqwest::Result<HttpClient> {
         if let Some(client) = earlier.filter(|client| Arc::ptr_eq(&client.guard, &self.guard)) {
             return Ok(client);
@@ -173,7 +177,7 @@ impl Endpoint {
         Ok(HttpClient { guard: Arc::clone(&self.guard), http: http.build()? })
     }
 
-    /// Sends a message once. Of the answer, only the status and two headers count.
+    /// Sends a message without retrying. Only the response's status and two of its headers are used.
     pub(super) async fn send(
         &self,
         client: &mut Option<HttpClient>,
@@ -196,7 +200,7 @@ impl Endpoint {
                 let answer = Answer::of(status, retry_after(response.headers(), node.now()), wants_no_retry);
 
                 let mut read = 0;
-                while read < ANSWER_BYTES_MAX
+                while read < RESPONSE_BYTES_MAX
                     && let Ok(Some(chunk)) = response.chunk().await
                 {
                     read += chunk.len();
@@ -212,15 +216,15 @@ impl Endpoint {
     }
 }
 
-/// The deepest cause. The error itself has the URL, which can contain a secret.
+/// Describes a failed request by its root cause, because the top-level error includes the URL, which may hold a secret.
 fn reason(error: &reqwest::Error) -> String {
     match std::iter::successors(error.source(), |cause| (*cause).source()).last() {
-        _ if error.is_timeout() => "no answer in time".to_owned(),
+        _ if error.is_timeout() => "no response in time".to_owned(),
         cause => cause.map_or_else(|| "the request has failed".to_owned(), ToString::to_string),
     }
 }
 
-/// Seconds or a date (RFC 9110, section 10.2.3).
+/// Parses `Retry-After`, which is in seconds or is a date (RFC 9110, section 10.2.3).
 fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
     let now = UNIX_EPOCH + Duration::from_millis(now.millis().try_into().ok()?);

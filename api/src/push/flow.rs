@@ -1,17 +1,19 @@
-//! How many requests an endpoint gets, and what its answers do to their records. It has no clock and does no I/O.
+//! Flow control for pushes: decides how many concurrent requests an endpoint gets (the window), when the circuit
+//! breaker opens, and what each response means for its records. This module reads no clock and does no I/O.
 //!
-//! | answer | record | endpoint |
+//! | response | record | endpoint |
 //! |---|---|---|
-//! | 2xx | acknowledged | one more request at a time |
-//! | 400, 413, 422, 500 | fails | unchanged: bad records must not slow good ones |
-//! | with `Tidegate-Retry: never` | dead letter | unchanged |
-//! | 410 | goes back | the queue is paused |
-//! | 429, 503 | waits | half as many requests; all wait for `Retry-After` |
-//! | another status, a timeout | waits | half as many requests; five for different records open the breaker |
-//! | no connection | waits | half as many requests; five open the breaker |
+//! | 2xx | acknowledged | window grows by one |
+//! | 400, 413, 422, 500 | counts a failure | unchanged, because bad records must not slow down good ones |
+//! | with `Tidegate-Retry: never` | dead-lettered | unchanged |
+//! | 410 | released | the queue is paused |
+//! | 429, 503 | postponed | window halves; all requests wait for `Retry-After` |
+//! | another status, a timeout | postponed | window halves; five in a row for different records open the breaker |
+//! | no connection | postponed | window halves; five in a row open the breaker |
 //!
-//! A record that waits fails only if it has waited before, and the endpoint has taken others since. So an outage costs
-//! no failure, however long it lasts. A missing connection is never the fault of a record.
+//! A postponed record counts a failure only if it was postponed before and the endpoint has accepted other records
+//! since. An outage therefore uses up no delivery attempts, however long it lasts. A connection error never counts
+//! against a record.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -19,17 +21,17 @@ use std::time::Duration;
 use tidegate_model::queues::AckType;
 use tokio::time::Instant;
 
-/// The answers in a row that open the breaker.
+/// The number of consecutive failed requests that opens the circuit breaker.
 const BREAKER_THRESHOLD: usize = 5;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
-/// The waiting records that are remembered.
+/// The maximum number of records whose retry state is tracked after the endpoint failed to accept them.
 const WAITING_MAX: usize = 10_000;
-/// A probe is chosen among at most so many records.
+/// The maximum number of candidate records for a probe, the trial request sent while the circuit breaker is open.
 const PROBE_CHOICE_MAX: usize = 1_000;
 
-/// What an endpoint has answered.
+/// The classification of an endpoint's response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
     Delivered,
@@ -54,7 +56,7 @@ impl Answer {
         }
     }
 
-    /// The name in metrics.
+    /// The label value for metrics.
     pub(super) const fn outcome(self) -> &'static str {
         match self {
             Self::Delivered => "delivered",
@@ -70,11 +72,12 @@ pub(super) struct FlowControl {
     concurrency: u32,
     pub(super) window: u32,
     under_way: u32,
-    /// No request begins before this.
+    /// No request may start before this time.
     pub(super) not_before: Instant,
-    /// The first records of the last requests in a row that the endpoint has not taken.
+    /// For each consecutive failed push request, the id of its first record. The circuit breaker opens when there are
+    /// `BREAKER_THRESHOLD` entries.
     failed_ids: Vec<String>,
-    /// The time between two probes, while the breaker is open.
+    /// The interval between trial requests while the circuit breaker is open.
     probe_pause: Option<Duration>,
     successes: u64,
     waiting: HashMap<String, RetryState>,
@@ -82,7 +85,8 @@ pub(super) struct FlowControl {
 
 #[derive(Debug, Clone, Copy)]
 struct RetryState {
-    /// Those of the endpoint at that time.
+    /// The endpoint's success count when this record last failed. If the count has grown by the next failure, the
+    /// record is at fault rather than the endpoint.
     successes: u64,
     since: Instant,
     pause: Duration,
@@ -106,23 +110,24 @@ impl FlowControl {
         self.probe_pause.is_some()
     }
 
-    /// Whether the endpoint has asked for a pause that lasts longer than one between two probes.
+    /// Whether the endpoint's `Retry-After` asks for a longer pause than the circuit breaker would ever impose.
     pub(super) fn has_long_pause(&self, now: Instant) -> bool {
         self.not_before > now + PAUSE_MAX
     }
 
-    /// The number of records to choose the next probe from. Those that have waited come first in their queue, and may
-    /// be the only ones that the endpoint does not take.
+    /// How many records to fetch as candidates for the open circuit breaker's next trial request. The queue delivers
+    /// previously failed records first, and the endpoint may be rejecting only those. The count is therefore their
+    /// number plus one, up to `PROBE_CHOICE_MAX`, to include an untried record. `None` if the breaker is closed.
     pub(super) fn probe_choice(&self) -> Option<usize> {
         self.probe_pause.map(|_| PROBE_CHOICE_MAX.min(self.waiting.len() + 1))
     }
 
-    /// When the endpoint has last not taken a record. The record with the least value is the next probe.
+    /// When pushing this record last failed. The circuit breaker's next trial request uses the longest-waiting record.
     pub(super) fn waits_since(&self, id: &str) -> Option<Instant> {
         self.waiting.get(id).map(|waited| waited.since)
     }
 
-    /// The number of requests that may begin.
+    /// How many more push requests may start now.
     pub(super) fn room(&self, now: Instant) -> u32 {
         if now < self.not_before { 0 } else { self.window.saturating_sub(self.under_way) }
     }
@@ -131,10 +136,10 @@ impl FlowControl {
         self.under_way += 1;
     }
 
-    /// Ends a request with the records that have these ids. Returns a verdict for each.
-    pub(super) fn end(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<AckType> {
+    /// Records the response to a request for the records `ids`, and returns an acknowledgement type for each record.
+    pub(super) fn end(&mut self, ids: &[&str], response: Answer, now: Instant) -> Vec<AckType> {
         self.under_way -= 1;
-        let ack_type = match answer {
+        let ack_type = match response {
             Answer::Delivered => AckType::Ack,
             Answer::Failed { retry_after } => AckType::Nack { delay_ms: retry_after.map(|time| millis(time).into()) },
             Answer::Refused => AckType::Reject,
@@ -142,10 +147,12 @@ impl FlowControl {
                 self.not_before = now + PAUSE_MIN;
                 return vec![AckType::Release; ids.len()];
             }
-            Answer::Throttled { .. } | Answer::Broken | Answer::Unreachable => return self.slow_down(ids, answer, now),
+            Answer::Throttled { .. } | Answer::Broken | Answer::Unreachable => {
+                return self.slow_down(ids, response, now);
+            }
         };
 
-        if answer == Answer::Delivered {
+        if response == Answer::Delivered {
             self.successes += 1;
             self.window = self.concurrency.min(self.window + 1);
             ids.iter().for_each(|id| _ = self.waiting.remove(*id));
@@ -157,17 +164,17 @@ impl FlowControl {
         vec![ack_type; ids.len()]
     }
 
-    fn slow_down(&mut self, ids: &[&str], answer: Answer, now: Instant) -> Vec<AckType> {
+    fn slow_down(&mut self, ids: &[&str], response: Answer, now: Instant) -> Vec<AckType> {
         self.window = (self.window / 2).max(1);
         let first = ids.first().copied().unwrap_or_default();
         if self.failed_ids.len() < BREAKER_THRESHOLD
-            && (answer != Answer::Broken || !self.failed_ids.iter().any(|id| id == first))
+            && (response != Answer::Broken || !self.failed_ids.iter().any(|id| id == first))
         {
             self.failed_ids.push(first.to_owned());
         }
 
-        // The requests that were under way when the pause began do not lengthen it.
-        let asked = if let Answer::Throttled { retry_after } = answer { Some(retry_after) } else { None };
+        // Requests that were already in flight when the pause started do not extend it.
+        let asked = if let Answer::Throttled { retry_after } = response { Some(retry_after) } else { None };
         if self.failed_ids.len() == BREAKER_THRESHOLD && asked.flatten().is_none() && now >= self.not_before {
             self.window = 1;
             self.probe_pause = Some(self.probe_pause.map_or(PAUSE_MIN, doubled));
@@ -178,19 +185,19 @@ impl FlowControl {
         if self.waiting.len() >= WAITING_MAX {
             self.waiting.clear();
         }
-        ids.iter().map(|id| self.wait(id, answer, now)).collect()
+        ids.iter().map(|id| self.wait(id, response, now)).collect()
     }
 
-    fn wait(&mut self, id: &str, answer: Answer, now: Instant) -> AckType {
+    fn wait(&mut self, id: &str, response: Answer, now: Instant) -> AckType {
         let before = self.waiting.get(id).copied();
         let pause = before.map_or(PAUSE_MIN, |before| doubled(before.pause));
         self.waiting.insert(id.to_owned(), RetryState { successes: self.successes, since: now, pause });
 
-        if answer != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
+        if response != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
             return AckType::Nack { delay_ms: None };
         }
-        // It returns after the endpoint's pause, so that the next request has another record. A long pause would also
-        // keep it from the queue's next endpoint.
+        // Make the record due just after the endpoint's pause, so that the next request tries a different record. The
+        // delay is capped, because it would still apply if the queue got a new endpoint.
         let own = if self.not_before > now { PAUSE_MAX.min(self.not_before - now) + PAUSE_MIN } else { pause };
         AckType::Postpone { delay_ms: millis(own) }
     }
@@ -208,11 +215,11 @@ fn millis(time: Duration) -> u32 {
 mod tests {
     use super::*;
 
-    fn send(flow: &mut FlowControl, id: &str, answer: Answer) -> AckType {
+    fn send(flow: &mut FlowControl, id: &str, response: Answer) -> AckType {
         let now = flow.not_before;
         assert!(flow.room(now) > 0);
         flow.begin();
-        flow.end(&[id], answer, now)[0]
+        flow.end(&[id], response, now)[0]
     }
 
     #[test]
@@ -231,10 +238,10 @@ mod tests {
         }
     }
 
-    /// An hour of each kind of outage, with one record and with many.
+    /// An hour-long endpoint outage of any kind uses up no delivery attempts, with one record or with many.
     #[test]
     fn an_outage_costs_no_failure() {
-        for answer in [Answer::Unreachable, Answer::Broken, Answer::Throttled { retry_after: None }] {
+        for response in [Answer::Unreachable, Answer::Broken, Answer::Throttled { retry_after: None }] {
             for records in [1, 3, 1_000] {
                 let start = Instant::now();
                 let mut flow = FlowControl::new(16, start);
@@ -242,14 +249,14 @@ mod tests {
                 assert_eq!(flow.window, 16);
 
                 for attempt in 0..70 {
-                    let ack_type = send(&mut flow, &(attempt % records).to_string(), answer);
+                    let ack_type = send(&mut flow, &(attempt % records).to_string(), response);
                     assert!(
                         matches!(ack_type, AckType::Postpone { delay_ms: 1_000..=61_000 }),
-                        "{answer:?}: {ack_type:?}"
+                        "{response:?}: {ack_type:?}"
                     );
                 }
-                let is_open = answer != Answer::Broken || records >= BREAKER_THRESHOLD;
-                assert_eq!((flow.is_breaker_open(), flow.window), (is_open, 1), "{answer:?}");
+                let is_open = response != Answer::Broken || records >= BREAKER_THRESHOLD;
+                assert_eq!((flow.is_breaker_open(), flow.window), (is_open, 1), "{response:?}");
                 assert_eq!(flow.not_before - start > Duration::from_secs(3_600), is_open);
 
                 send(&mut flow, "0", Answer::Delivered);

@@ -1,4 +1,4 @@
-//! The body and the signature of a push, after [Standard Webhooks](https://www.standardwebhooks.com), version 1.
+//! Builds and signs push requests according to [Standard Webhooks](https://www.standardwebhooks.com), version 1.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -20,15 +20,15 @@ const ID: HeaderName = HeaderName::from_static("webhook-id");
 const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
 const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
-/// A key as the libraries of Standard Webhooks take it. That of JavaScript needs the padding.
+/// Formats a key as the Standard Webhooks libraries expect it. The JavaScript library needs the base64 padding.
 pub fn secret_text(key: &SigningKey) -> String {
     format!("whsec_{}", STANDARD.encode(key.bytes))
 }
 
-/// A request without its signature.
+/// A webhook request for a queue's endpoint, before it is signed.
 #[derive(Debug)]
 pub(super) struct Message {
-    /// The same for each attempt with the same records.
+    /// The webhook message id, which stays the same when the same records are retried.
     pub(super) id: String,
     pub(super) records: usize,
     headers: HeaderMap,
@@ -36,6 +36,8 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// Builds the webhook request that delivers a queue's records.
+    ///
     /// # Errors
     /// [`Error::Overloaded`].
     pub(super) fn of(
@@ -49,7 +51,7 @@ impl Message {
         let is_raw = queue.settings.push.as_ref().is_some_and(|push| push.format == PushFormat::Raw);
         if let ([job], true) = (jobs, is_raw) {
             let (mut headers, body) = raw_value(job);
-            // They protect browsers.
+            // These headers only protect browsers, so an endpoint does not need them.
             for name in [CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS] {
                 headers.remove(name);
             }
@@ -72,7 +74,7 @@ impl Message {
         Self { id, records, headers, body }
     }
 
-    /// The headers of an attempt, with a signature of each key that is valid.
+    /// The headers for one attempt, with one signature for each valid key.
     pub(super) fn signed_headers(&self, keys: &[SigningKey], now: Timestamp) -> HeaderMap {
         let seconds = (now.millis() / 1_000).to_string();
         let valid = keys.iter().filter(|key| key.ends_at.is_none_or(|end| now < end));
@@ -86,7 +88,7 @@ impl Message {
     }
 }
 
-/// The body up to its first record.
+/// Builds the start of a webhook's JSON body, up to the first record.
 fn head(kind: &str, queue: &QueueDefinition, now: Timestamp) -> String {
     let time = jiff::Timestamp::from_millisecond(now.millis()).unwrap_or_default();
     format!(r#"{{"type":"{kind}","timestamp":"{time}","data":{{"queue":{},"records":["#, json!(queue.name))

@@ -1,12 +1,12 @@
-//! Queues that send their records to an endpoint. The node of a queue's coordinator runs an ordinary worker for it, so
-//! order, delays and dead letters are those of any queue.
+//! Push queues, which deliver their records to an HTTP endpoint. The node that coordinates such a queue runs an
+//! ordinary worker for it, so ordering, delays and dead letters work as in any other queue.
 //!
 //! | file | subject |
 //! |---|---|
 //! | [`pusher`] | the worker |
 //! | [`endpoint`], [`connections`] | its connections, and their limit |
 //! | [`message`] | the body and the signature of a request |
-//! | [`flow`], [`address`] | the pure rules: what an answer does, and which addresses are allowed |
+//! | [`flow`], [`address`] | rules without I/O: the effect of each response, and the allowed addresses |
 
 mod address;
 mod connections;
@@ -33,13 +33,13 @@ use self::pusher::Pusher;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
-/// How long the requests that are under way can delay the node's stop.
+/// How long requests in flight can delay the node's shutdown.
 const STOP_WAIT: Duration = Duration::from_secs(5);
-/// How long a request that sets a URL waits for the addresses of its host.
+/// How long a request that sets a push URL waits for the host's DNS lookup.
 const LOOKUP_WAIT: Duration = Duration::from_secs(3);
 
-/// Pushes the records of the queues that this node coordinates. After `stop`, it ends the requests that are under way.
-/// `node` is the gateway of the node itself.
+/// Pushes records to the HTTP endpoints of the queues that this node coordinates. After `stop`, it finishes the
+/// requests in flight. `node` acts as the node itself, without permission checks.
 pub fn run_pushes(state: ApiState, node: Gateway, stop: CancellationToken) -> BoxFuture<'static, ()> {
     let pushers = node.clone().for_each_own_queue(stop.clone(), move |queue, changed| {
         let push = queue.settings.push.clone().filter(|_| !queue.settings.rules.is_paused)?;
@@ -55,7 +55,8 @@ pub fn run_pushes(state: ApiState, node: Gateway, stop: CancellationToken) -> Bo
     pushers.boxed()
 }
 
-/// Refuses a URL early. A host that has no address now may get one, and each connection is checked again.
+/// Validates a queue's push URL when it is configured. A host that does not resolve yet is accepted, because it may
+/// resolve later and every connection is checked again.
 ///
 /// # Errors
 /// 422 `validation-failed`.
@@ -67,13 +68,14 @@ pub async fn check_url(state: &ApiState, url: &str) -> Result<(), ApiError> {
     }
 }
 
-/// Sends a request without records to the endpoint of a queue.
+/// Sends a test request without records to a queue's endpoint.
 ///
 /// # Errors
-/// 422 `validation-failed` if the queue has none, or may not push to it. 503 `overloaded` without a connection.
+/// 422 `validation-failed` if the queue has no endpoint or may not push to it. 503 `overloaded` if no connection is
+/// available.
 pub async fn send_test(state: &ApiState, queue: &QueueDefinition) -> Result<PushAttempt, ApiError> {
     let push =
-        queue.settings.push.as_ref().ok_or_else(|| ApiError::invalid("", "no-push", "the queue does not push"))?;
+        queue.settings.push.as_ref().ok_or_else(|| ApiError::invalid("", "no-push", "the queue has no push URL"))?;
     let caller = state.gateway()?;
     let _connection = caller.limit(LimitKind::PushConnections).admit(1)?;
 

@@ -23,50 +23,50 @@ use super::message::Message;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::state::ApiState;
 
-/// A lease lasts for the timeout of its request and this.
+/// How much longer than the push request's timeout a record stays leased (hidden from other workers).
 const LEASE_MARGIN_MS: u32 = 5_000;
 const RECEIVE_WAIT: Duration = Duration::from_secs(20);
 const ATTEMPTS_KEPT: usize = 100;
-/// The time between two reports, and between two looks at the cluster's configs. It is also the pause after an error.
+/// The interval between status reports and between checks of the cluster's configs. Also the pause after an error.
 const TICK: Duration = Duration::from_millis(500);
-/// The bytes of the records that a probe is chosen from.
+/// The maximum total size of the candidate records for a trial request while the circuit breaker is open.
 const PROBE_CHOICE_BYTES: usize = 16 << 20;
-/// A longer wait for the quota or for a connection is reported.
+/// A wait for quota or for a connection that exceeds this time is shown in the queue's push status.
 const LONG_WAIT: Duration = Duration::from_secs(10);
-/// How long a receive may still take when the pusher stops.
+/// How long a stopping pusher waits for its pending fetch of records from the queue.
 const LAST_RECEIVE_WAIT: Duration = Duration::from_millis(200);
 
 pub(super) struct Pusher {
     state: ApiState,
     node: Gateway,
-    /// The gateway with the rights of the queue.
+    /// The handle for operations that run with the permissions and quota of the queue's user.
     runner: Gateway,
     queue: Arc<QueueDefinition>,
     push: Push,
-    /// `None` while the URL is denied.
+    /// The endpoint to push to; `None` while its URL is not allowed.
     endpoint: Option<Endpoint>,
     flow: FlowControl,
     connections: Connections,
     connection_wait: Option<ConnectionWait>,
     quota: QuotaWait,
-    /// The queue's own share of the memory for pushes.
+    /// The part of the memory for push requests that this queue may use.
     memory: Limit,
     requests: JoinSet<Sent>,
     settling: FuturesUnordered<BoxFuture<'static, ()>>,
     attempts: VecDeque<PushAttempt>,
-    /// Why no request is sent, and when the next receive may begin.
+    /// The error that currently prevents pushing, and the time at which to try again.
     error: Option<(String, Instant)>,
     is_gone: bool,
     stall: StallReport,
 }
 
-/// The wait for a connection.
+/// A queue's pending wait for the connection limit to allow it a connection.
 struct ConnectionWait {
     connection: BoxFuture<'static, Result<Connection, Error>>,
     since: Instant,
 }
 
-/// A request that has ended.
+/// The outcome of a finished push request.
 struct Sent {
     jobs: Vec<Job>,
     answer: Answer,
@@ -98,7 +98,7 @@ impl Pusher {
         }
     }
 
-    /// Pushes until `stop`, and then ends the requests that are under way.
+    /// Pushes until `stop`, and then finishes the requests in flight.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -128,7 +128,7 @@ impl Pusher {
             }
         }
 
-        // A receive that is dropped while its records are on their way costs them a lease.
+        // Let the pending receive finish. If it were dropped, its records would be stuck until their lease expires.
         self.endpoint = None;
         self.connection_wait = None;
         if let Ok(Some(received)) = timeout(LAST_RECEIVE_WAIT, OptionFuture::from(receiving)).await {
@@ -143,12 +143,13 @@ impl Pusher {
         }
     }
 
-    /// The next tick looks again, because an administrator may raise the quota.
+    /// Whether the user's outgoing byte quota allows a push. It is rechecked periodically, because it may be raised.
     fn is_within_quota(&mut self, now: Instant) -> bool {
         self.quota.allows(self.runner.charge(Direction::Out, 0), now)
     }
 
-    /// Asks for the records of so many requests. A batch that has failed is taken apart, so each needs its own receive.
+    /// Leases records from the queue for up to `room` push requests. With batching, each request's records are leased
+    /// separately, because the records of a failed batch are retried separately.
     fn receive(&self, room: u32) -> Option<BoxFuture<'static, Result<Received, Error>>> {
         let is_batched = self.push.max_records > 1;
         let mut request = ReceiveRequest {
@@ -169,7 +170,7 @@ impl Pusher {
         (room > 0).then(|| async move { runner.receive(&name, &request, Vec::new()).await }.boxed())
     }
 
-    /// Sends received records, as far as the endpoint takes any now.
+    /// Sends as many of the received records as flow control currently allows.
     fn begin(&mut self, received: Result<Received, Error>) {
         let Received { queue, mut jobs, memory, .. } = match received {
             Ok(received) => received,
@@ -181,7 +182,7 @@ impl Pusher {
             self.node.give_back(&queue, jobs.drain(1..).map(|job| job.delivery.receipt));
         }
 
-        // The definition that the records were received with may send them elsewhere.
+        // The records may have been received under a newer queue definition with a different endpoint.
         let is_current = (queue.id, &queue.settings.push) == (self.queue.id, &self.queue.settings.push);
         let format = ValueFormat { shape: ValueShape::Auto, json_depth: self.state.limits().json_depth };
         let memory = Arc::new(memory);
@@ -196,7 +197,7 @@ impl Pusher {
 
             let count = jobs.len().min(self.push.max_records as usize);
             let Ok(message) = Message::of(&self.queue, &jobs[..count], self.node.now(), format, &self.memory) else {
-                self.fail("the node has no memory for the next request".to_owned());
+                self.fail("the node has no memory for the next push request".to_owned());
                 break;
             };
 
@@ -236,13 +237,13 @@ impl Pusher {
         self.attempts.push_front(attempt);
         self.attempts.truncate(ATTEMPTS_KEPT);
 
-        // Without its verdict a record is sent again, under the same id.
+        // If the acknowledgement is lost, the record is sent again with the same id.
         let node = self.node.clone();
         let queue = Arc::clone(&self.queue);
         self.settling.push(async move { _ = node.settle_held(&queue, acks).await }.boxed());
     }
 
-    /// Follows the cluster's configs, and tells the coordinator how the pushes fare.
+    /// Applies changes to the cluster's configs, and reports the push status to the coordinator.
     async fn tick(&mut self) {
         self.connections.expire(Instant::now());
 
@@ -256,13 +257,13 @@ impl Pusher {
         let is_breaker_open = self.flow.is_breaker_open();
         let last = self.attempts.front().filter(|_| is_breaker_open);
         let down = last.map(|attempt| format!("the endpoint is down, and gets only probes: {}", describe(attempt)));
-        let gone = self.is_gone.then(|| "the endpoint has answered 410, so the queue is paused".to_owned());
+        let gone = self.is_gone.then(|| "the endpoint returned 410, so the queue is paused".to_owned());
         let is_paused = self.flow.has_long_pause(Instant::now());
         let paused = is_paused.then(|| "the endpoint has asked for a long pause with Retry-After".to_owned());
         let is_throttled = self.runner.charge(Direction::Out, 0) > LONG_WAIT;
-        let throttled = is_throttled.then(|| "its user has used up the quota bytes_out_per_second".to_owned());
+        let throttled = is_throttled.then(|| "the queue's user has used up the quota bytes_out_per_second".to_owned());
         let is_waiting = self.connection_wait.as_ref().is_some_and(|wait| wait.since.elapsed() > LONG_WAIT);
-        let waiting = is_waiting.then(|| "other queues have all connections of the node, or of the owner".to_owned());
+        let waiting = is_waiting.then(|| "other queues use all connections of the node or of the owner".to_owned());
         let stall = gone.or(self.error.clone().map(|(detail, _)| detail)).or(paused).or(down).or(throttled);
         self.stall.set(&self.node, &self.queue, stall.or(waiting)).await;
 
@@ -276,6 +277,6 @@ impl Pusher {
 }
 
 fn describe(attempt: &PushAttempt) -> String {
-    let status = || attempt.status.map(|status| format!("the endpoint has answered {status}"));
+    let status = || attempt.status.map(|status| format!("the endpoint returned {status}"));
     attempt.error.clone().or_else(status).unwrap_or_default()
 }

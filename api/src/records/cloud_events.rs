@@ -1,10 +1,11 @@
-//! CloudEvents in requests. The records are those of the Kafka binding, so that its clients can read them.
+//! Parses CloudEvents in requests. They are stored as the CloudEvents Kafka binding specifies, so that Kafka clients
+//! can read them.
 //!
 //! | mode | request | record |
 //! |---|---|---|
 //! | binary | attributes as `ce-` headers, data as the body | attributes as `ce_` headers, data as the value |
 //! | structured | `application/cloudevents+json`, or another format | the body as the value |
-//! | batched | `application/cloudevents-batch+json` | for each event a structured one |
+//! | batched | `application/cloudevents-batch+json` | one structured-mode record for each event |
 //!
 //! Sources: the HTTP binding, the Kafka binding and the JSON format of CloudEvents 1.0.2.
 
@@ -17,22 +18,22 @@ use tidegate_types::ErrorCode;
 use super::json_scanner::{ScanError, Scanner, line_and_column};
 use crate::error::ApiError;
 
-/// The prefix of attributes in the headers of requests and responses.
+/// The prefix of CloudEvent attributes in the headers of requests and responses.
 pub(crate) const HTTP_PREFIX: &str = "ce-";
 /// The media type of one event as JSON.
 pub(crate) const EVENT_JSON: &str = "application/cloudevents+json";
 const BATCH_JSON: &str = "application/cloudevents-batch+json";
-/// The beginning of the media types of all formats.
+/// The common prefix of all CloudEvents media types.
 const EVENT: &str = "application/cloudevents";
 
-/// The attributes that each event has.
+/// The attributes that every CloudEvent must have.
 pub(crate) const REQUIRED: [&str; 4] = ["specversion", "id", "source", "type"];
-/// The attribute of the partitioning extension, which becomes the record's key.
+/// The attribute of the CloudEvents partitioning extension, which becomes the record's key.
 pub(crate) const PARTITION_KEY: &str = "partitionkey";
-/// The versions of the specification whose attributes this node knows.
+/// The versions of the CloudEvents specification whose attributes this node knows.
 const VERSIONS: [&str; 2] = ["1.0", "0.3"];
 
-/// How a request contains events.
+/// The content mode, which says how events are encoded in an HTTP request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ContentMode {
     /// One event: attributes in headers, data in the body.
@@ -46,7 +47,7 @@ pub(crate) enum ContentMode {
 }
 
 impl ContentMode {
-    /// The mode of a request whose media type is `essence`; `None` if it contains no event.
+    /// The CloudEvents content mode of a request whose media type is `essence`; `None` if it contains no event.
     ///
     /// # Errors
     /// 415 `unsupported-media-type` for batches in other formats than JSON.
@@ -69,23 +70,23 @@ impl ContentMode {
     }
 }
 
-/// Whether a record with this content type contains a whole event as its value.
+/// Whether a record with this content type contains a whole CloudEvent as its value.
 pub(crate) fn is_structured(content_type: &[u8]) -> bool {
     content_type.get(..EVENT.len()).is_some_and(|start| start.eq_ignore_ascii_case(EVENT.as_bytes()))
 }
 
-/// Checks a required attribute. Returns what is wrong with it.
+/// Validates a required CloudEvent attribute. The error says what is wrong with it.
 pub(crate) fn check_required(attribute: &str, value: Option<&str>) -> Result<(), &'static str> {
     match value {
-        None | Some("") => Err("each CloudEvent has this attribute, and it is not empty"),
+        None | Some("") => Err("this CloudEvent attribute is required and must not be empty"),
         Some(version) if attribute == "specversion" && !VERSIONS.contains(&version) => {
-            Err("the versions 1.0 and 0.3 are known")
+            Err("specversion must be 1.0 or 0.3")
         }
         Some(_) => Ok(()),
     }
 }
 
-/// Checks an event, whose text is valid JSON, and returns its partition key. `pointer` is its place in the body.
+/// Checks a CloudEvent, whose text is valid JSON, and returns its partition key. `pointer` is its place in the body.
 ///
 /// # Errors
 /// 422 `record-rejected` with the attribute that is wrong.
@@ -101,7 +102,7 @@ pub(crate) fn read_event<'a>(text: &'a str, depth_max: usize, pointer: &str) -> 
         let place = REQUIRED.iter().position(|required| *required == name).map(|place| &mut attributes[place]);
         let Some(place) = place.or_else(|| (name == PARTITION_KEY).then_some(&mut partition_key)) else { continue };
         // `null` is the same as no attribute.
-        let string = || Scanner::new(value, 1).string("this attribute is a string").map(Some);
+        let string = || Scanner::new(value, 1).string("this attribute must be a string").map(Some);
         *place = if value == "null" {
             None
         } else {
@@ -115,7 +116,7 @@ pub(crate) fn read_event<'a>(text: &'a str, depth_max: usize, pointer: &str) -> 
     Ok(partition_key.filter(|key| !key.is_empty()))
 }
 
-/// The events of a batch in JSON.
+/// A parser for a JSON array of CloudEvents.
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
     text: &'a str,
@@ -129,7 +130,7 @@ pub(crate) struct Batch<'a> {
 pub(crate) type KeyedEvent<'a> = (&'a str, Option<Cow<'a, str>>);
 
 impl<'a> Batch<'a> {
-    /// Begins a batch.
+    /// Starts parsing a JSON array of CloudEvents.
     ///
     /// # Errors
     /// 400 `malformed-body` if it is not a JSON array.
@@ -165,7 +166,7 @@ fn malformed(text: &str, error: ScanError) -> ApiError {
 
 fn invalid(pointer: &str, reason: &str) -> ApiError {
     let place = if pointer.is_empty() { String::new() } else { format!(" at {pointer}") };
-    let detail = format!("the body is no CloudEvent{place}: {reason}");
+    let detail = format!("the body is not a valid CloudEvent{place}: {reason}");
     let error = json!({"pointer": pointer, "code": "invalid-event", "detail": reason});
     ApiError::new(ErrorCode::RecordRejected, detail).with("errors", vec![error])
 }
@@ -176,7 +177,7 @@ mod tests {
 
     use super::*;
 
-    /// The media type decides the mode. Without one of CloudEvents, the headers do.
+    /// A CloudEvents media type determines the content mode. With any other type, the `ce-` headers do.
     #[test]
     fn modes_are_recognised() {
         let with = |name| HeaderMap::from_iter([(HeaderName::from_static(name), HeaderValue::from_static("1"))]);

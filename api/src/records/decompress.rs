@@ -1,4 +1,4 @@
-//! Checking stored batches and unpacking their records, within the node's bound on memory.
+//! Verifies stored batches and decompresses their records, within the node's memory limit.
 
 use tidegate_cluster::expression::TooExpensive;
 use tidegate_cluster::{Error, Limit, Permit};
@@ -14,7 +14,7 @@ pub(crate) enum DecompressError {
     Corrupt(BatchError),
     /// The node has no memory left for the records.
     Overloaded(Error),
-    /// The filter cannot decide on a record.
+    /// Evaluating the filter on a record exceeded the cost limit.
     Filter(TooExpensive),
 }
 
@@ -37,15 +37,16 @@ impl From<Error> for DecompressError {
 }
 
 impl DecompressError {
-    /// 500 `corrupt-log`, which names the batch at `offset` (or the first batch after it), 503 `overloaded`, or 422
-    /// `filter-too-expensive`.
+    /// Converts this error to a response: 500 `corrupt-log`, which names the batch at `offset` (or the first batch
+    /// after it), 503 `overloaded`, or 422 `filter-too-expensive`.
     pub(crate) fn into_problem(self, partition: PartitionIndex, offset: Offset) -> ApiError {
         let error = match self {
             Self::Corrupt(error) => error,
             Self::Overloaded(error) => return error.into(),
             Self::Filter(TooExpensive(offset)) => {
                 let detail = format!(
-                    "partition {partition}: the filter needs too many steps or bytes for the record at offset {offset}"
+                    "partition {partition}: the filter needs too many steps or bytes for the record at offset \
+                     {offset}; simplify the filter expression"
                 );
                 return ApiError::new(ErrorCode::FilterTooExpensive, detail)
                     .with("partition", partition.get())
@@ -60,8 +61,8 @@ impl DecompressError {
     }
 }
 
-/// Checks a batch and unpacks its records. The permit counts the memory of unpacked records; records that were not
-/// compressed need none.
+/// Verifies a batch and decompresses its records. The permit reserves the memory for the decompressed records;
+/// uncompressed batches need none.
 pub(crate) fn decompress(batch: &StoredBatch, admission: &Limit) -> Result<(Records, Permit), DecompressError> {
     batch.verify()?;
     decompress_verified(batch, admission)

@@ -1,7 +1,7 @@
-//! JSON values that are records by themselves. JSON pointers (RFC 6901) name the parts of a value that are the record's
+//! Turns bare JSON values into records. JSON pointers (RFC 6901) select the fields of a value that become the record's
 //! key and timestamp.
 //!
-//! A value is read in one pass, in which its parts are found.
+//! The fields are found in the same pass that parses the value.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,6 @@ use super::json_scanner::{ScanError, Scanner};
 use super::kept_headers::KeptHeaders;
 use crate::error::ApiError;
 
-/// A JSON pointer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Pointer {
     text: String,
@@ -22,12 +21,12 @@ struct Pointer {
 }
 
 impl Pointer {
-    /// Reads the query parameter `name`.
+    /// Parses the JSON pointer in the query parameter `name`.
     fn read(name: &str, text: String) -> Result<Self, ApiError> {
         let Some(steps) = text.strip_prefix('/') else {
             let example = if text.is_empty() { "id" } else { &text };
             let detail = format!(
-                "a JSON pointer begins with a slash, such as /{}",
+                "a JSON pointer must start with a slash, such as /{}",
                 example.chars().take(100).collect::<String>()
             );
             return Err(ApiError::malformed_parameter(name, detail));
@@ -41,8 +40,7 @@ impl Pointer {
     }
 }
 
-/// What records have besides their values: the parts of each value that are its key and timestamp, and the same headers
-/// for all.
+/// How to complete a record from a bare value: the pointers to its key and timestamp, and headers for all records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct EventFields {
     key: Option<Pointer>,
@@ -50,9 +48,9 @@ pub(crate) struct EventFields {
     headers: Vec<(String, Vec<u8>)>,
 }
 
-/// The steps from the current value to the key and to the timestamp; `None` if they are elsewhere.
+/// The remaining pointer segments to the key and to the timestamp; `None` if the field is not inside the current value.
 type Steps<'p> = [Option<&'p [String]>; 2];
-/// The JSON texts of key and timestamp.
+/// The raw JSON of the key field and of the timestamp field, where they were found in a value.
 type Found<'a> = [Option<&'a str>; 2];
 
 impl EventFields {
@@ -65,29 +63,29 @@ impl EventFields {
         Ok(Self { key: read("key", key)?, timestamp: read("timestamp", timestamp)?, headers: Vec::new() })
     }
 
-    /// Adds the headers of a request that are stored with each record.
+    /// Adds the HTTP headers named in `keep_headers` as headers of every record.
     pub(crate) fn keeping(self, kept: &KeptHeaders, headers: &HeaderMap) -> Self {
         let owned = |header: Header<'_>| (header.name.to_owned(), header.value.unwrap_or_default().to_vec());
         Self { headers: kept.of(headers).map(owned).collect(), ..self }
     }
 
-    /// The headers, as [`Event::as_new`] needs them.
+    /// The record headers to pass to [`Event::as_new`].
     pub(crate) fn headers(&self) -> Vec<Header<'_>> {
         self.headers.iter().map(|(name, value)| Header { name, value: Some(value) }).collect()
     }
 
-    /// Whether no part of a value is named.
+    /// Whether neither a key pointer nor a timestamp pointer is set.
     pub(crate) fn is_empty(&self) -> bool {
         self.key.is_none() && self.timestamp.is_none()
     }
 
-    /// The pointers, which a retry under the same `Idempotency-Key` must repeat. The headers may change, as those of a
-    /// webhook do.
+    /// The key and timestamp JSON pointers, which a retry with the same `Idempotency-Key` must match. Headers are
+    /// excluded, because a redelivered webhook has different ones.
     pub(crate) fn content(&self) -> [&[u8]; 2] {
         [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map_or(&b""[..], |pointer| pointer.text.as_bytes()))
     }
 
-    /// Reads one value, up to its end. The inner error is about a part that cannot be the key or the timestamp.
+    /// Parses one value. The inner error means that a selected field is not a valid key or timestamp.
     pub(crate) fn read<'a>(&self, scanner: &mut Scanner<'a>) -> Result<Result<Event<'a>, RecordError>, ScanError> {
         let mut found = Found::default();
         let steps = [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map(|pointer| &pointer.steps[..]));
@@ -119,12 +117,12 @@ impl EventFields {
 fn plain(json: &str) -> Result<Option<Cow<'_, str>>, &'static str> {
     match json.as_bytes().first() {
         Some(b'"') => Scanner::new(json, 0).string("").map(Some).map_err(|error| error.reason()),
-        Some(b'{' | b'[') => Err("a text or a number is expected here"),
+        Some(b'{' | b'[') => Err("a string or a number is expected here"),
         _ => Ok(Some(Cow::Borrowed(json)).filter(|json| json != "null")),
     }
 }
 
-/// Skips a value and returns its text. `steps` lead from the value to the parts that are `found`.
+/// Scans a JSON value and returns its text. The key and timestamp fields, at the paths in `steps`, go into `found`.
 fn scan<'a>(scanner: &mut Scanner<'a>, steps: Steps<'_>, found: &mut Found<'a>) -> Result<&'a str, ScanError> {
     let first = scanner.peek();
     let start = scanner.at();
@@ -157,7 +155,7 @@ fn scan_array<'a>(scanner: &mut Scanner<'a>, steps: Steps<'_>, found: &mut Found
     scanner.open_array()?;
     let mut index = 0_usize;
     while scanner.next_element(index == 0)? {
-        // `parse` accepts `+1` and `01`, but they are no indexes.
+        // `parse` accepts `+1` and `01`, which are not valid array indexes.
         scan_part(scanner, steps, found, |step| {
             step.parse() == Ok(index) && (step == "0" || !step.starts_with(['0', '+']))
         })?;
@@ -166,7 +164,7 @@ fn scan_array<'a>(scanner: &mut Scanner<'a>, steps: Steps<'_>, found: &mut Found
     Ok(())
 }
 
-/// Skips a part of a container. `is_next` tells whether a step leads to it.
+/// Skips one member of an object or array. `is_next` tests whether a pointer segment selects that member.
 fn scan_part<'a>(
     scanner: &mut Scanner<'a>,
     steps: Steps<'_>,
@@ -175,25 +173,25 @@ fn scan_part<'a>(
 ) -> Result<(), ScanError> {
     let inner = steps.map(|steps| steps?.split_first().filter(|(step, _)| is_next(step)).map(|(_, rest)| rest));
     for (_, found) in inner.iter().zip(found.iter_mut()).filter(|(steps, _)| steps.is_some()) {
-        // If a field stands twice, the last one counts, as in most programs.
+        // If a field appears twice, the last one wins, as in most parsers.
         *found = None;
     }
     scan(scanner, inner, found).map(|_| ())
 }
 
-/// A value that is a record by itself.
+/// A record whose value is one JSON value or text line from the request body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Event<'a> {
     encoding: Encoding,
-    /// The exact bytes.
+    /// The record's value, exactly as it appears in the request.
     pub(crate) value: &'a [u8],
     key: Option<Cow<'a, str>>,
     timestamp: Option<i64>,
 }
 
 impl<'a> Event<'a> {
-    /// The record whose value is a line of text. A line that is not UTF-8 is stored as bytes: one odd line must not end
-    /// a log that is followed for days.
+    /// Makes a record from a line of text. A line that is not UTF-8 is stored as bytes, because one odd line must not
+    /// end a log stream that runs for days.
     pub(crate) fn of_text(line: &'a [u8]) -> Self {
         let value = line.strip_suffix(b"\r").unwrap_or(line);
         let encoding = if std::str::from_utf8(value).is_ok() { Encoding::Text } else { Encoding::Bytes };
@@ -225,8 +223,8 @@ mod tests {
         EventFields::new(some(key), some(timestamp)).unwrap()
     }
 
-    /// Pointers lead into objects and arrays. Strings give their text, other scalars their JSON. Null and absent parts
-    /// are no key.
+    /// JSON pointers select a key inside objects and arrays. A string is used unquoted, another scalar as its JSON, and
+    /// a null or missing field means no key.
     #[test]
     fn pointers_find_parts() {
         let json = r#"{"a":{"b":"x\ny","b~/c":[10,{"":1.50}]},"n":null,"t":true,"twice":{"k":1},"twice":{}}"#;

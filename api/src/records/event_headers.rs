@@ -1,7 +1,7 @@
-//! The attributes of a CloudEvent in binary mode: headers of a request or a response, and headers of a record.
+//! Converts the attributes of a binary-mode CloudEvent between HTTP headers and record headers.
 //!
-//! In HTTP, a value is percent-encoded UTF-8. Several SDKs neither encode nor decode it, so what they send is read in
-//! the way that they mean, and responses encode only what a header cannot contain.
+//! The HTTP binding requires percent-encoded UTF-8, but several SDKs neither encode nor decode values. Requests are
+//! therefore parsed leniently, and responses encode only the characters that a header cannot contain.
 
 use std::borrow::Cow;
 
@@ -12,17 +12,17 @@ use tidegate_types::record::Header;
 use super::cloud_events::{HTTP_PREFIX, REQUIRED, check_required};
 use crate::error::ApiError;
 
-/// The prefix of attributes in the headers of records.
+/// The prefix of record headers that hold CloudEvent attributes.
 pub(crate) const RECORD_PREFIX: &str = "ce_";
-/// This attribute is the content type, in requests and in records.
+/// The CloudEvent attribute that is carried in the `content-type` header rather than in a header of its own.
 const DATA_CONTENT_TYPE: &str = "datacontenttype";
-/// Characters that are encoded, besides those beyond ASCII and spaces at the ends.
+/// Characters that are percent-encoded, in addition to non-ASCII characters and leading or trailing spaces.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'%');
-/// Many clients and proxies refuse a response whose head is larger than 16 KiB or has more than 100 headers.
+/// The limits on CloudEvent headers in a response. Many clients and proxies reject over 16 KiB or 100 headers.
 const RESPONSE_BYTES_MAX: usize = 12 << 10;
 const RESPONSE_HEADERS_MAX: usize = 64;
 
-/// Reads the attributes of a request as names and values of record headers.
+/// Converts a request's CloudEvent attributes (`ce-` headers) to record header names and values.
 ///
 /// # Errors
 /// 400 `malformed-header` with the first header that is missing or wrong.
@@ -33,12 +33,12 @@ pub(crate) fn of_request(headers: &HeaderMap) -> Result<Vec<(String, String)>, A
         if attribute.is_empty() || attribute == DATA_CONTENT_TYPE {
             return Err(ApiError::malformed_header(
                 name.as_str(),
-                "no attribute has this header; the type of the data is content-type",
+                "not a valid attribute header; use content-type for the type of the data",
             ));
         }
         let mut values = headers.get_all(name).iter();
         let (Some(value), None) = (values.next(), values.next()) else {
-            return Err(ApiError::malformed_header(name.as_str(), "it stands more than once"));
+            return Err(ApiError::malformed_header(name.as_str(), "must not appear more than once"));
         };
         let value = decoded(value.as_bytes());
         let value =
@@ -53,22 +53,22 @@ pub(crate) fn of_request(headers: &HeaderMap) -> Result<Vec<(String, String)>, A
     Ok(attributes)
 }
 
-/// The value of an attribute among record headers.
+/// Looks up a CloudEvent attribute among record headers.
 pub(crate) fn find<'a>(attributes: &'a [(String, String)], attribute: &str) -> Option<&'a str> {
     let is_wanted = |(name, _): &&(String, String)| name.strip_prefix(RECORD_PREFIX) == Some(attribute);
     attributes.iter().find(is_wanted).map(|(_, value)| value.as_str())
 }
 
-/// Decodes a value: UTF-8, or Latin-1 as JavaScript and Python send it, in quotes or not. A `%` without two digits
-/// stands for itself.
+/// Percent-decodes a CloudEvent header value, which may be quoted, and may be UTF-8 or Latin-1 (as JavaScript and
+/// Python send it). A `%` without two hex digits is kept.
 fn decoded(value: &[u8]) -> Option<String> {
     let text =
         std::str::from_utf8(value).map_or_else(|_| value.iter().copied().map(char::from).collect(), Cow::Borrowed);
     percent_decode_str(&unquoted(&text)).decode_utf8().ok().map(Cow::into_owned)
 }
 
-/// Removes the quotes and backslashes of a quoted string. Senders by older versions of the binding write some values
-/// so.
+/// Removes the quotes and backslashes of a quoted string, which senders that follow older versions of the binding use
+/// for some values.
 fn unquoted(text: &str) -> Cow<'_, str> {
     let Some(inner) = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')) else { return text.into() };
     let mut plain = String::with_capacity(inner.len());
@@ -86,7 +86,8 @@ fn unquoted(text: &str) -> Cow<'_, str> {
     plain.into()
 }
 
-/// Encodes a value. Spaces inside stay, because some SDKs do not decode them; HTTP would drop those at the ends.
+/// Percent-encodes a CloudEvent header value. Inner spaces are kept, because some SDKs do not decode them. Leading and
+/// trailing spaces are encoded, because HTTP would strip them.
 fn encoded(value: &str) -> String {
     let inner = value.trim_matches(' ');
     let before = value.len() - value.trim_start_matches(' ').len();
@@ -94,8 +95,8 @@ fn encoded(value: &str) -> String {
     format!("{}{}{}", "%20".repeat(before), utf8_percent_encode(inner, ENCODED), "%20".repeat(after))
 }
 
-/// The attributes among a record's headers as headers of a response. `None` if they do not fit, or one cannot be a
-/// header: an event with some attributes missing would be another event.
+/// Converts a record's CloudEvent attributes to response headers. Returns `None` if they are too large or any of them
+/// is not a valid header, because omitting only some attributes would change the event.
 pub(crate) fn of_record<'a>(headers: impl Iterator<Item = Header<'a>>) -> Option<Vec<(HeaderName, HeaderValue)>> {
     let mut attributes: Vec<(HeaderName, HeaderValue)> = Vec::new();
     let mut bytes = 0;
@@ -136,7 +137,7 @@ mod tests {
         of_request(&headers)
     }
 
-    /// Values are read as the binding says, and as SDKs send them that do not follow it.
+    /// Header values are decoded both from SDKs that follow the CloudEvents HTTP binding and from SDKs that do not.
     #[test]
     fn values_are_decoded() {
         for (sent, expected) in [
@@ -182,8 +183,8 @@ mod tests {
         assert!(read(&[]).is_ok());
     }
 
-    /// Any text comes back from a response. An event of which a part cannot be a header has none, and cannot add
-    /// headers of its own.
+    /// Any text survives a round trip. If one attribute is not a valid header, none are returned, and no header can be
+    /// injected.
     #[test]
     fn records_give_their_attributes_back() {
         let of = |name, value| of_record([Header { name, value }].into_iter());

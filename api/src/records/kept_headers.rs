@@ -1,4 +1,4 @@
-//! Request headers that are stored with the records because the client names them, such as the signature of a webhook.
+//! Implements `keep_headers`, which stores selected request headers, such as a webhook's signature, as record headers.
 
 use axum::http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
 use axum::http::{HeaderMap, HeaderName};
@@ -6,25 +6,21 @@ use tidegate_types::record::Header;
 
 use crate::error::ApiError;
 
-/// Names that the parameter can have.
+/// The maximum number of header names in the query parameter `keep_headers`.
 const NAMES_MAX: usize = 64;
 
-/// The value of the query parameter `keep_headers`.
+/// The names of the HTTP request headers to store as record headers, from the query parameter `keep_headers`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct KeptHeaders(Vec<HeaderName>);
 
 impl KeptHeaders {
-    /// Reads names with commas between them, in any case.
+    /// Parses a comma-separated list of header names, ignoring case.
     ///
     /// # Errors
     /// 400 `malformed-parameter`; 422 `validation-failed` for headers that contain credentials.
     pub(crate) fn parse(names: Option<&str>) -> Result<Self, ApiError> {
-        let malformed = || {
-            ApiError::malformed_parameter(
-                "keep_headers",
-                "1 to 64 names of headers are expected, with commas between them",
-            )
-        };
+        let malformed =
+            || ApiError::malformed_parameter("keep_headers", "must be a comma-separated list of 1 to 64 header names");
         let mut kept = Vec::new();
         for name in names.into_iter().flat_map(|names| names.split(',')) {
             let name = HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_| malformed())?;
@@ -44,8 +40,7 @@ impl KeptHeaders {
         self.0.is_empty()
     }
 
-    /// The record headers: names in lower case, and the exact values. A header that the request does not have is left
-    /// out.
+    /// Returns the selected HTTP headers as record headers, with lower-case names. Missing headers are skipped.
     pub(crate) fn of<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = Header<'h>> {
         let is_kept = |(name, _): &(&HeaderName, _)| self.0.contains(name);
         headers
@@ -77,7 +72,7 @@ mod tests {
         assert_eq!(KeptHeaders::parse(None).unwrap().of(&headers).count(), 0);
     }
 
-    /// Credentials are refused in any case, and so is what cannot be a list of names.
+    /// `keep_headers` rejects credential headers, in upper or lower case, and malformed lists.
     #[test]
     fn other_names_are_refused() {
         for name in ["Authorization", "x-event,COOKIE", "proxy-authorization"] {

@@ -1,5 +1,5 @@
-//! Records in requests and responses. There are many of them, so they are read and written without `serde`, borrowed
-//! from the body.
+//! Parses the records in requests and writes the records in responses. Because records are so numerous, this code
+//! avoids `serde` and borrows from the body.
 
 pub(crate) mod cloud_events;
 pub(crate) mod decompress;

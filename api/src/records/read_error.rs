@@ -1,11 +1,11 @@
-//! Errors of reading records as JSON, and fields with unknown names.
+//! The errors from parsing JSON records, and the handling of unknown fields.
 
 use std::borrow::Cow;
 
 use super::json_scanner::{ScanError, Scanner};
 use crate::request::{Handling, IgnoredFields};
 
-/// Names that `ignored_fields` lists at most.
+/// The maximum number of unknown request fields that a response lists in `ignored_fields`.
 const IGNORED_MAX: usize = 100;
 
 /// Why JSON could not be read as records.
@@ -15,28 +15,28 @@ pub(crate) enum ReadError {
     Malformed {
         /// Byte position in the text.
         at: usize,
-        /// JSON pointer to the field, from the value that was read.
+        /// The JSON pointer to the malformed field, relative to the parsed value.
         pointer: String,
-        /// What is wrong.
+        /// A description of the syntax or type error.
         reason: Cow<'static, str>,
     },
     /// A value is nested too deeply.
     TooDeep {
-        /// JSON pointer to the field.
+        /// The JSON pointer to the field that is nested too deeply.
         pointer: String,
     },
     /// A required field is missing.
     Missing {
-        /// JSON pointer to the field.
+        /// The JSON pointer to the missing field.
         pointer: String,
     },
     /// There is no field with this name.
     UnknownField {
         /// Byte position in the text.
         at: usize,
-        /// JSON pointer to the field.
+        /// The JSON pointer to the unknown field.
         pointer: String,
-        /// The fields that exist.
+        /// The valid field names at this position.
         known: &'static [&'static str],
     },
 }
@@ -51,7 +51,7 @@ impl ReadError {
         }
     }
 
-    /// Extends the pointer: the value that was read is `parent` of the value around it.
+    /// Prefixes the error's JSON pointer with `parent`, the location of the parsed value in its container.
     pub(crate) fn within(mut self, parent: std::fmt::Arguments<'_>) -> Self {
         let (Self::Malformed { pointer, .. }
         | Self::TooDeep { pointer }
@@ -65,12 +65,13 @@ impl ReadError {
 /// What happens to fields with unknown names: the first one is an error, or they are skipped and listed.
 #[derive(Debug, Default)]
 pub(crate) struct UnknownFields {
-    /// JSON pointers to the skipped fields; `None` makes the first one an error.
+    /// JSON pointers to the unknown fields that were skipped; `None` in strict mode, where an unknown field is an
+    /// error.
     skipped: Option<Vec<String>>,
 }
 
 impl UnknownFields {
-    /// As the client asks for with `Prefer`.
+    /// Creates the tracker of unknown fields. `handling`, from the `Prefer` header, says whether they are errors.
     pub(crate) fn new(handling: Handling) -> Self {
         Self { skipped: (handling == Handling::Lenient).then(Vec::new) }
     }
@@ -84,14 +85,14 @@ impl UnknownFields {
         self.skipped.as_ref().map_or(0, Vec::len)
     }
 
-    /// Extends the pointers of all skipped fields after the first `from`, as [`ReadError::within`] does.
+    /// Prefixes `parent` to the JSON pointers of the skipped fields, starting at index `from`.
     pub(crate) fn within(&mut self, from: usize, parent: std::fmt::Arguments<'_>) {
         for pointer in self.skipped.iter_mut().flatten().skip(from) {
             *pointer = format!("{parent}{pointer}");
         }
     }
 
-    /// Skips the value of the field `name`, or returns an error.
+    /// Skips the value of the unknown field `name` in lenient mode, or returns an error in strict mode.
     pub(super) fn skip(
         &mut self,
         scanner: &mut Scanner<'_>,

@@ -1,4 +1,4 @@
-//! Records as JSON: `{"records":[{"key":…,"value":…}, …]}`, or one record on each line of a stream.
+//! Parses JSON records: `{"records":[{"key":…,"value":…}, …]}`, or one record on each line of a stream.
 //!
 //! They are read in one pass. Fields are borrowed from the body, and `value` keeps the exact bytes.
 
@@ -11,7 +11,7 @@ use tidegate_types::{Encoding, PartitionIndex};
 use super::json_scanner::{ScanError, Scanner};
 use super::read_error::{ReadError, UnknownFields};
 
-/// The fields of a record.
+/// The valid field names of a JSON record in a produce request.
 pub(crate) const FIELDS: &[&str] = &[
     "key",
     "key_base64",
@@ -30,13 +30,14 @@ pub(crate) const FIELDS: &[&str] = &[
 const HEADER_FIELDS: &[&str] = &["name", "value", "base64"];
 const ENVELOPE_FIELDS: &[&str] = &["records"];
 
-/// Headers of one record that are read before the configured limit applies: in memory they take more than in the body.
+/// A hard limit on a record's headers during parsing, before the configured limit is checked. It is needed because
+/// headers take more space in memory than in the body.
 const HEADERS_READ_MAX: usize = 10_000;
 const STRING_EXPECTED: &str = "a string is expected here";
 const MILLIS_EXPECTED: &str = "a whole number of milliseconds is expected here";
-pub(super) const FIELD_REPEATED: &str = "the field stands twice";
+pub(super) const FIELD_REPEATED: &str = "the field appears twice";
 
-/// The fields of a header.
+/// A record header as parsed from JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct JsonHeader<'a> {
     pub(crate) name: Option<Cow<'a, str>>,
@@ -44,7 +45,7 @@ pub(crate) struct JsonHeader<'a> {
     pub(crate) base64: Option<Vec<u8>>,
 }
 
-/// The fields of a record. No rule has been checked yet.
+/// The fields of a record, before validation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct JsonRecord<'a> {
     pub(crate) key: Option<Cow<'a, str>>,
@@ -86,8 +87,8 @@ impl<'a> JsonRecord<'a> {
             first = false;
             record.read_field(&name, scanner, unknown)?;
         }
-        // Some clients generated for Java always send `value`, as `null` if the program has not set it. Beside another
-        // field for the value, `null` therefore means that there is none.
+        // Some generated Java clients always send `value`, as `null` if it is unset. So if another value field is
+        // present, `null` counts as absent.
         if record.text.is_some() || record.base64.is_some() || record.tombstone == Some(true) {
             record.value = record.value.filter(|json| *json != "null");
         }
@@ -103,7 +104,7 @@ impl<'a> JsonRecord<'a> {
         let at = scanner.at();
         let read = match name {
             "key" => once(&mut self.key, at, || {
-                scanner.string("a string is expected here; a record without a key has no such field")
+                scanner.string("a string is expected here; omit the field if the record has no key")
             }),
             "key_base64" => once(&mut self.key_base64, at, || scanner.base64()),
             "value" => once(&mut self.value, at, || scanner.value()),
@@ -133,24 +134,24 @@ impl<'a> JsonRecord<'a> {
         read.map_err(|error| ReadError::new(error, &format!("/{name}")))
     }
 
-    /// The headers, as [`JsonRecord::as_new`] needs them.
+    /// The record headers to pass to [`JsonRecord::as_new`].
     pub(crate) fn headers(&self) -> Vec<Header<'_>> {
         self.headers.iter().flatten().map(JsonHeader::as_header).collect()
     }
 
-    /// The record to be produced.
+    /// Validates the parsed fields and returns the record to produce.
     ///
     /// # Errors
     /// Fields that exclude each other are both there, or there is no value.
     pub(crate) fn as_new<'r>(&'r self, headers: &'r [Header<'r>]) -> Result<NewRecord<'r>, RecordError> {
         let has_two_values = |header: &JsonHeader<'_>| header.value.is_some() && header.base64.is_some();
         if let Some(index) = self.headers.iter().flatten().position(has_two_values) {
-            let detail = "a header has at most one of value and base64";
+            let detail = "a header can have at most one of the fields value and base64";
             return Err(RecordError::new(RecordField::Header(index), RecordRule::AtMostOneOf, detail));
         }
         let key = match (&self.key, &self.key_base64) {
             (Some(_), Some(_)) => {
-                let detail = "a record has at most one of key and key_base64";
+                let detail = "a record can have at most one of key and key_base64";
                 return Err(RecordError::new(RecordField::Key, RecordRule::AtMostOneOf, detail));
             }
             (Some(key), None) => Some(key.as_bytes()),
@@ -162,7 +163,7 @@ impl<'a> JsonRecord<'a> {
             (None, None, Some(bytes), false) => (Encoding::Bytes, Some(bytes.as_slice())),
             (None, None, None, true) => (Encoding::Unknown, None),
             _ => {
-                let detail = "a record has exactly one of value, text, base64 and tombstone: true";
+                let detail = "a record must have exactly one of value, text, base64 and tombstone: true";
                 return Err(RecordError::new(RecordField::Record, RecordRule::ExactlyOneOf, detail));
             }
         };
@@ -235,7 +236,7 @@ pub(crate) fn read_records<'a, E: From<ReadError>>(
     read_envelope(text, depth_max, ENVELOPE_FIELDS, unknown, JsonRecord::read, push)
 }
 
-/// Reads the value of a field `records`, which is known to be one JSON value.
+/// Parses the `records` array on its own, from text that is already known to be a single JSON value.
 ///
 /// # Errors
 /// As [`read_records`].

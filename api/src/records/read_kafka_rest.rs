@@ -1,7 +1,7 @@
-//! Records as senders write them for the Kafka REST proxy: `{"records":[{"key":…,"value":…}, …]}`.
+//! Parses records in the Kafka REST proxy's format: `{"records":[{"key":…,"value":…}, …]}`.
 //!
-//! The content type names the form of keys and values. The fields are those of Confluent's proxy; `timestamp` and
-//! `headers` are those of Strimzi's bridge. `null` counts as absent, as in both.
+//! The content type says whether keys and values are JSON or base64. The fields follow Confluent's proxy, plus
+//! `timestamp` and `headers` from Strimzi's bridge. As in both, `null` counts as absent.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use super::json_scanner::{ScanError, Scanner};
 use super::read_error::{ReadError, UnknownFields};
 use super::read_json::{FIELD_REPEATED, read_envelope, read_headers};
 
-/// Neither form uses the schemas, and the proxy ignores them too.
+/// The top-level fields of a Kafka REST proxy request. As in the proxy, JSON and binary records ignore the schemas.
 const ENVELOPE_FIELDS: &[&str] = &["records", "key_schema", "key_schema_id", "value_schema", "value_schema_id"];
 const FIELDS: &[&str] = &["key", "value", "partition", "timestamp", "headers"];
 const HEADER_FIELDS: &[&str] = &["key", "value"];
@@ -21,19 +21,19 @@ const HEADER_FIELDS: &[&str] = &["key", "value"];
 const FORM_NEEDED: &str = "only the content type can tell whether this value is JSON or base64: \
     send application/vnd.kafka.json.v2+json or application/vnd.kafka.binary.v2+json";
 
-/// The form of keys and values.
+/// How keys and values are encoded in the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EmbeddedForm {
-    /// Any JSON.
+    /// Keys and values are arbitrary JSON.
     Json,
-    /// Base64.
+    /// Keys and values are base64 strings.
     Binary,
-    /// The content type does not name it. Objects, lists, numbers and booleans can only be JSON; other values are
-    /// refused.
+    /// The content type does not say whether keys and values are JSON or base64. Objects, arrays, numbers and booleans
+    /// are accepted because they can only be JSON; other values are rejected.
     Unstated,
 }
 
-/// The fields of a record. No rule has been checked yet.
+/// The fields of a record, before validation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct KafkaRestRecord<'a> {
     key: Option<Cow<'a, [u8]>>,
@@ -71,7 +71,7 @@ impl<'a> KafkaRestRecord<'a> {
         Ok(record)
     }
 
-    /// The headers, as [`KafkaRestRecord::as_new`] needs them.
+    /// The record headers to pass to [`KafkaRestRecord::as_new`].
     pub(crate) fn headers(&self) -> Vec<Header<'_>> {
         self.headers.iter().map(|(name, value)| Header { name, value: value.as_deref() }).collect()
     }
@@ -89,7 +89,7 @@ fn plain(error: ScanError) -> ReadError {
     ReadError::new(error, "")
 }
 
-/// A JSON key that is a string stands for its text, so that it belongs to the same partition as in other requests.
+/// Parses a key. A JSON string is stored without its quotes, so that it maps to the same partition as on other routes.
 fn read_key<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<Cow<'a, [u8]>, ScanError> {
     if form == EmbeddedForm::Binary {
         return scanner.base64().map(Cow::Owned);
@@ -103,10 +103,10 @@ fn read_key<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<Cow<'a,
     })
 }
 
-/// `None` is a tombstone.
+/// A record value's encoding and bytes. The bytes are `None` for a tombstone.
 type EncodedValue<'a> = (Encoding, Option<Cow<'a, [u8]>>);
 
-/// Binary values are stored as Kafka's clients store theirs: without saying what they are.
+/// Parses a value. Binary values are stored without an encoding, like values from Kafka clients.
 fn read_value<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<EncodedValue<'a>, ScanError> {
     match form {
         EmbeddedForm::Binary => Ok((Encoding::Unknown, Some(Cow::Owned(scanner.base64()?)))),
@@ -116,7 +116,7 @@ fn read_value<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<Encod
     }
 }
 
-/// The value of a header is base64 in each form.
+/// Parses a header, whose value is always base64.
 fn read_header<'a>(
     scanner: &mut Scanner<'a>,
     unknown: &mut UnknownFields,

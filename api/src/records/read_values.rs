@@ -1,35 +1,35 @@
-//! The records of a whole body of plain events: JSON values one after the other, or lines of text.
+//! Splits a complete body of plain events into records. The body is a sequence of JSON values, or lines of text.
 
 use super::event_fields::{Event, EventFields};
 use super::json_scanner::{ScanError, Scanner};
 use super::read_error::ReadError;
 use tidegate_cluster::RecordError;
 
-/// Stands before each value of a JSON text sequence (RFC 7464).
+/// Precedes each value in a JSON text sequence (RFC 7464).
 const RECORD_SEPARATOR: u8 = 0x1e;
 
-/// Reads the records of a body.
+/// Splits a request body into records, one for each JSON value or line of text.
 #[derive(Debug)]
 pub(crate) enum Values<'a> {
     Json(JsonValues<'a>),
-    /// The lines that are left, and the position of the first of them.
+    /// A text body: the unread lines, and the byte position at which they start.
     Text(&'a [u8], usize),
 }
 
-/// JSON values, one after the other.
+/// A parser for a request body that is a sequence of JSON values.
 #[derive(Debug)]
 pub(crate) struct JsonValues<'a> {
     fields: &'a EventFields,
     scanner: Scanner<'a>,
-    /// Whether the elements of an array at the top are records.
+    /// Whether each element of a top-level array is a separate record.
     splits_arrays: bool,
-    /// Within such an array; true before its first element.
+    /// `Some` while inside a top-level array; `Some(true)` before its first element.
     array: Option<bool>,
-    /// The end of the last value.
+    /// The byte position just after the most recently parsed value.
     end: usize,
 }
 
-/// A record with its position in the body, or why a part of it cannot be its key or timestamp.
+/// A position in the body, with the record found there or the reason that its key or timestamp is invalid.
 pub(crate) type ReadEvent<'a> = (usize, Result<Event<'a>, RecordError>);
 
 impl<'a> Values<'a> {
@@ -90,7 +90,7 @@ impl<'a> JsonValues<'a> {
             Some(b'{' | b'[') => Ok(true),
             // Otherwise `1true` would be two values.
             Some(_) if self.end > 0 && self.end == self.scanner.at() => {
-                self.scanner.wrong("something follows after the end of the JSON value")
+                self.scanner.wrong("unexpected data after the end of the JSON value")
             }
             Some(_) => Ok(true),
         }
@@ -111,7 +111,7 @@ mod tests {
         Ok(all)
     }
 
-    /// Values may follow each other in every way that is clear. Only the elements of arrays at the top are records.
+    /// Consecutive JSON values may be separated in any unambiguous way. Only top-level arrays are split into records.
     #[test]
     fn values_follow_each_other() {
         let found = |text, splits_arrays| {

@@ -1,8 +1,8 @@
-//! The schemas of records in the OpenAPI document. No value of these types exists, because records are read and written
-//! without `serde`.
+//! The OpenAPI schemas of records. These types are never instantiated, because records are parsed and written without
+//! `serde`.
 //!
-//! Requests and responses share no schema: responses may gain fields, but the node refuses fields that it does not
-//! know.
+//! Requests and responses use separate schemas, because responses may gain fields whereas unknown fields in requests
+//! are rejected.
 
 use utoipa::ToSchema;
 
@@ -41,7 +41,7 @@ pub(crate) struct ProduceRequest {
 #[schema(example = json!({"key": "u1", "value": {"total": 10}}))]
 #[expect(dead_code, reason = "read by hand; the struct is its schema")]
 pub(crate) struct ProduceRecord {
-    /// The key, as text. A record without this field has no key; an empty text is a key.
+    /// The key, as text. If this field is absent, the record has no key. An empty string is a valid key.
     #[schema(nullable = false)]
     key: Option<String>,
     /// The key, as base64, if it is not UTF-8.
@@ -69,17 +69,19 @@ pub(crate) struct ProduceRecord {
     /// The partition. If it is absent, the key determines the partition.
     #[schema(nullable = false)]
     partition: Option<u32>,
-    /// Queues deliver the record after this time, in ms; at most the topic's `queue.hold.ms`. It becomes the header
-    /// `tg-deliver-at`. Other readers get the record at once.
+    /// How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is stored
+    /// as the header `tg-deliver-at`. Readers other than queues see the record immediately.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     delay_ms: Option<i64>,
-    /// In place of `delay_ms`: the due time, in ms since 1970-01-01 UTC.
+    /// An alternative to `delay_ms`: the time at which the record is due, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     deliver_at: Option<i64>,
-    /// Queues deliver the record only for this time from its due time on, in ms. It becomes `tg-expires-at`.
+    /// How long after its due time queues may still deliver the record, in ms. It is stored as the header
+    /// `tg-expires-at`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     ttl_ms: Option<i64>,
-    /// For queues with the order `priority`; by default 4. The highest goes first. It becomes `tg-priority`.
+    /// The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default
+    /// is 4. It is stored as the header `tg-priority`.
     #[schema(nullable = false, minimum = 0, maximum = 9)]
     priority: Option<i64>,
 }
@@ -101,8 +103,8 @@ pub(crate) struct FetchResponse {
     /// The high watermark: records below it are acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
-    /// The last stable offset: no transaction is open below it. A read of committed records ends there. Absent while
-    /// the leader does not know the end of the partition. `high_watermark` is then only a lower bound.
+    /// The last stable offset, below which no transaction is open. A `read_committed` fetch ends here. Absent while the
+    /// leader does not know where the partition ends; `high_watermark` is then only a lower bound.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     last_stable_offset: Option<u64>,
     /// The partition's earliest offset.
@@ -113,20 +115,20 @@ pub(crate) struct FetchResponse {
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,
-    /// With a filter: the number of records that it has seen.
+    /// With a filter: the number of records scanned.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is
-    /// missing.
+    /// With a filter: the number of records for which the expression failed, for example because a field is missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
-    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the
-    /// next request to go on.
+    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan
+    /// reached its time or byte limit; send the next request to continue.
     #[schema(nullable = false)]
     stopped_by: Option<String>,
 }
 
-/// A stored record, with exactly one of `value`, `text`, `base64`, `tombstone` and, in live streams, `omitted`.
+/// A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or
+/// `omitted` if it is too large for a live stream.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({"partition": 3, "offset": 1042, "timestamp": 1_763_709_600_000_i64, "key": "u1", "value": {"total": 10}}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
@@ -167,14 +169,14 @@ pub(crate) struct FetchedRecord {
     omitted: Option<OmittedRecord>,
 }
 
-/// In a live stream, this stands for the key, value and headers of a record that does not fit into a message.
+/// In a live stream, this replaces the key, value and headers of a record that is too large for a message.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({"bytes": 500_000, "href": "/v1/topics/orders/partitions/3/records/1042"}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub(crate) struct OmittedRecord {
     /// The size of the encoded record.
     bytes: u32,
-    /// The path that returns the value (`fetchValue`). It is appended to the node's URL.
+    /// The path from which to fetch the value (`fetchValue`), relative to the node's URL.
     href: String,
 }
 
@@ -193,7 +195,7 @@ pub(crate) struct FetchedHeader {
     base64: Option<String>,
 }
 
-/// Any bytes.
+/// The OpenAPI schema of a body with arbitrary bytes.
 #[derive(Debug, ToSchema)]
 #[schema(value_type = String, format = Binary)]
 pub(crate) struct RawBytes(#[expect(dead_code, reason = "it is a schema")] Vec<u8>);

@@ -1,4 +1,4 @@
-//! The records of queues as JSON: each is a fetched record with further fields.
+//! Writes queue records as JSON. Each is a fetched record plus queue-specific fields.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use super::write_json::{RecordWriter, ValueFormat};
 use super::write_value::{self, FoundRecord};
 use crate::headers::number_value;
 
-/// The further fields of a record take less than this, in bytes.
+/// An upper bound on the size of a record's queue-specific fields, in bytes.
 const FIELD_BYTES: usize = 256;
 
 const ID: HeaderName = HeaderName::from_static("record-id");
@@ -19,7 +19,7 @@ const PARTITION: HeaderName = HeaderName::from_static("record-partition");
 const OFFSET: HeaderName = HeaderName::from_static("record-offset");
 const DELIVERY: HeaderName = HeaderName::from_static("delivery");
 
-/// The fields that a delivery adds to a record.
+/// The extra JSON fields of a record that a queue delivers to a worker, such as the receipt for acknowledging it.
 #[derive(Debug)]
 pub(crate) struct DeliveryFields<'j> {
     id: &'j str,
@@ -37,9 +37,9 @@ impl<'j> DeliveryFields<'j> {
     }
 }
 
-/// The fields that follow those of a record.
+/// Extra JSON fields to append to a record.
 pub trait MoreFields {
-    /// Writes them with a comma before them, and closes the object.
+    /// Writes a comma and the fields, and closes the object.
     fn put(&self, out: &mut Vec<u8>);
 }
 
@@ -49,7 +49,7 @@ impl<T: Serialize> MoreFields for T {
     }
 }
 
-/// Ids and receipts need no escapes.
+/// Writes the record id and the receipt without JSON escaping, because they contain no special characters.
 impl MoreFields for DeliveryFields<'_> {
     fn put(&self, out: &mut Vec<u8>) {
         let mut number = itoa::Buffer::new();
@@ -61,17 +61,17 @@ impl MoreFields for DeliveryFields<'_> {
     }
 }
 
-/// Writes a JSON text with a list of records in it.
+/// Builds a JSON document that contains an array of queue records.
 #[derive(Debug)]
 pub struct JobWriter {
     out: Vec<u8>,
     writer: RecordWriter,
-    /// Where the list begins.
+    /// The position in the output at which the array of records begins.
     start: usize,
 }
 
 impl JobWriter {
-    /// `head` is the text up to the first element of the list. `admission` counts the memory.
+    /// Starts the output with `head`, the JSON before the first record. Memory is reserved from the limit `admission`.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -90,7 +90,7 @@ impl JobWriter {
         Ok(Self { out, writer, start: head.len() })
     }
 
-    /// Adds a record with the fields of `more`, which must have one.
+    /// Adds a record with the extra fields of `more`, which must not be empty.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -101,19 +101,19 @@ impl JobWriter {
         Ok(())
     }
 
-    /// As [`JobWriter::push`], without the value and the headers.
+    /// Like [`JobWriter::push`], but for an oversized record, whose value and headers are left out.
     pub(crate) fn push_omitted(&mut self, record: &QueueRecord, more: &impl MoreFields, bytes: usize) {
         self.begin(record);
         self.writer.write_omitted(&mut self.out, &record.record.get(), &record.partition, bytes);
         self.add_fields(more);
     }
 
-    /// Takes the elements so far out of the list.
+    /// Removes and returns the list elements written so far.
     pub(crate) fn take(&mut self) -> Vec<u8> {
         self.out.split_off(self.start)
     }
 
-    /// Ends the list, and adds `tail`.
+    /// Closes the array of records and appends `tail`. Returns the JSON and its memory reservation.
     pub fn finish(mut self, tail: &[u8]) -> (Vec<u8>, Permit) {
         self.out.push(b']');
         self.out.extend_from_slice(tail);
@@ -133,7 +133,7 @@ impl JobWriter {
     }
 }
 
-/// The fields of an object with a comma before them, as they follow a list. The object must have a field.
+/// Serializes an object's fields with a leading comma, for appending after a list. The object must not be empty.
 pub(crate) fn further_fields(object: &impl Serialize) -> Vec<u8> {
     let mut text = serde_json::to_vec(object).unwrap_or_default();
     text.first_mut().into_iter().for_each(|brace| *brace = b',');

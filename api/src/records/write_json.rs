@@ -1,5 +1,5 @@
-//! One record as a JSON object. A value is written in the shape in which it was produced, and its bytes can always be
-//! read back.
+//! Writes one record as a JSON object. A value keeps the representation in which it was produced (JSON, text or
+//! base64), and its exact bytes can always be recovered.
 
 use serde::Deserialize;
 use tidegate_cluster::{Error, Permit};
@@ -10,26 +10,26 @@ use utoipa::ToSchema;
 use super::json_scanner::check;
 use super::json_text::{put_base64, put_integer, put_string};
 
-/// The shape of the values in a response.
+/// How values are represented in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ValueShape {
-    /// The shape in which each value was produced. For values of Kafka's clients, the topic's `value.encoding`.
+    /// As each value was produced. For values from Kafka clients, the topic's `value.encoding` decides.
     #[default]
     Auto,
-    /// `value` if it is JSON, otherwise `text` or `base64`.
+    /// In the field `value` if the record's value is valid JSON, otherwise in `text` or `base64`.
     Json,
-    /// `text` if it is UTF-8, otherwise `base64`.
+    /// In the field `text` if the record's value is valid UTF-8, otherwise in `base64`.
     Text,
     /// Always `base64`.
     Base64,
 }
 
-/// How values are written.
+/// The options for representing record values in a JSON response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ValueFormat {
     pub shape: ValueShape,
-    /// JSON values that are nested deeper are written as text.
+    /// The maximum nesting depth of a value that is embedded as JSON. Deeper values are written as text.
     pub json_depth: usize,
 }
 
@@ -37,28 +37,28 @@ pub struct ValueFormat {
 const FIELD_NAMES_BYTES: usize = 256;
 const OMITTED_KEY_BYTES_MAX: usize = 256;
 
-/// Writes the records of one partition. The memory of the output is counted before it is allocated.
+/// Serializes one partition's records as JSON, reserving memory from the node's limit before the output grows.
 #[derive(Debug)]
 pub(crate) struct RecordWriter {
     format: ValueFormat,
-    /// The topic's `value.encoding`.
+    /// The topic's `value.encoding`: how to interpret values stored without an encoding, such as JSON or text.
     encoding: Encoding,
-    /// The beginning of each object, up to the value of `offset`.
+    /// The JSON text that every record of this partition starts with, up to the value of `offset`.
     prefix: Vec<u8>,
     /// The output doubles its capacity up to this many bytes. Beyond that it grows by what a record needs.
     doubling_max: usize,
-    /// Counts the capacity of the output.
+    /// The memory reservation for the output buffer.
     permit: Permit,
 }
 
 impl RecordWriter {
-    /// `permit` counts the present capacity of the output.
+    /// Creates a writer. `permit` is the memory already reserved for the output buffer.
     pub(crate) fn new(format: ValueFormat, doubling_max: usize, permit: Permit) -> Self {
         Self { format, encoding: Encoding::Unknown, prefix: Vec::new(), doubling_max, permit }
     }
 
-    /// The next records belong to this partition. They name the topic if there is one. `encoding` applies to values
-    /// that have none of their own.
+    /// Sets the partition of the following records. If `topic` is given, each record includes it. `encoding` applies to
+    /// values that were stored without one.
     pub(crate) fn begin_partition(&mut self, topic: Option<&TopicName>, partition: PartitionIndex, encoding: Encoding) {
         self.encoding = encoding;
         let prefix = &mut self.prefix;
@@ -90,7 +90,7 @@ impl RecordWriter {
         counted
     }
 
-    /// Appends a record of `bytes` without its value and headers, and with its key only if that is short.
+    /// Appends a stub for an oversized record of size `bytes`: no value, no headers, and the key only if it is short.
     pub(crate) fn write_omitted(&self, out: &mut Vec<u8>, record: &Record<'_>, at: &TopicPartition, bytes: usize) {
         self.put_start(out, &Record { key: record.key.filter(|key| key.len() <= OMITTED_KEY_BYTES_MAX), ..*record });
         let href = format!("/v1/topics/{}/partitions/{}/records/{}", at.topic, at.partition, record.offset);
@@ -102,7 +102,7 @@ impl RecordWriter {
         self.permit
     }
 
-    /// Reserves the least that the record can take.
+    /// Grows `out` and its memory reservation to fit at least the record's key, value, headers and JSON field names.
     fn reserve(&mut self, out: &mut Vec<u8>, record: &Record<'_>) -> Result<(), Error> {
         let bytes =
             record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + record.headers.encoded_len();
@@ -151,7 +151,7 @@ fn put_value(out: &mut Vec<u8>, value: Option<&[u8]>, encoding: Encoding, format
             return;
         }
     };
-    // The mark of a stored batch may be wrong: only valid JSON may become part of the response.
+    // A stored value may be wrongly marked as JSON, so validate it before embedding it in the response.
     if as_json && std::str::from_utf8(value).is_ok_and(|text| check(text, format.json_depth).is_ok()) {
         out.extend_from_slice(b",\"value\":");
         out.extend_from_slice(value);
@@ -219,8 +219,7 @@ mod tests {
         stored.into_iter().map(write).collect()
     }
 
-    /// A value is written in the shape in which it was produced or in the requested one, and as JSON only if it is
-    /// JSON.
+    /// A value is returned as JSON, text or base64, as produced or as requested, but as JSON only if it is valid JSON.
     #[test]
     fn values_keep_their_shape() {
         let deep = "[".repeat(129) + &"]".repeat(129);
@@ -283,7 +282,7 @@ mod tests {
     }
 
     proptest! {
-        /// Any bytes, stored with any mark, become valid JSON from which the bytes can be read back.
+        /// Any value, whatever its stored encoding, is written as valid JSON from which its bytes can be recovered.
         #[test]
         fn any_bytes_can_be_read_back(
             records in proptest::collection::vec((0_u8..4, any::<Option<Vec<u8>>>(), any::<Option<Vec<u8>>>()), 1..8)

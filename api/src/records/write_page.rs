@@ -1,7 +1,7 @@
-//! The records of stored batches as the elements of a JSON array, of one partition or several.
+//! Writes the records of stored batches, from one or more partitions, as a JSON array.
 //!
-//! The next offset neither skips nor repeats a record: not after gaps left by compaction, not after control batches,
-//! and not when the page is full.
+//! Continuing from the returned next offset never skips or repeats a record, even after compaction gaps, after control
+//! batches, or when the page is full.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,10 +15,10 @@ use super::write_json::{RecordWriter, ValueFormat};
 use crate::error::ApiError;
 use crate::filter::{Filter, FilterCounts, SCAN_TIME};
 
-/// The size of a page, its records, and the shape of their values.
+/// A page's size limits, its filter, and the representation of its values.
 #[derive(Debug, Clone)]
 pub(crate) struct PageLimits {
-    /// The largest number of records.
+    /// The maximum number of records in one response.
     pub(crate) max_records: usize,
     /// The largest number of bytes of JSON. The first record may exceed it.
     pub(crate) max_bytes: usize,
@@ -26,22 +26,23 @@ pub(crate) struct PageLimits {
     pub(crate) filter: Option<Arc<Filter>>,
 }
 
-/// Bytes of stored batches that one request scans with a filter, unless its page is larger.
+/// How many bytes of the log a filtered fetch scans, unless its `max_bytes` is larger.
 const SCAN_BYTES: usize = 4 << 20;
 
 impl PageLimits {
-    /// Bytes of stored batches to read for the page.
+    /// How many bytes of the log to read for one response: `max_bytes`, or with a filter at least `SCAN_BYTES`.
     pub(crate) fn read_bytes(&self) -> usize {
         if self.filter.is_some() { self.max_bytes.max(SCAN_BYTES) } else { self.max_bytes }
     }
 
-    /// The work of writing the page, if reading its batches is `reading`.
+    /// Classifies the CPU cost of building a fetch response: heavy if the filter has an expression or a text search, or
+    /// else `reading`, the cost of reading the batches.
     pub(crate) fn work(&self, reading: Work) -> Work {
         if self.filter.as_deref().is_some_and(Filter::is_expensive) { Work::Heavy } else { reading }
     }
 }
 
-/// The fields around the records take less than this, in bytes.
+/// An upper bound on the size of a fetch response's JSON, excluding the records.
 const ENVELOPE_BYTES: usize = 320;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub(crate) enum PageSpace {
     Full,
 }
 
-/// Writes `{"records":[…]` and how far a filter has come. The caller writes the rest.
+/// Writes the start of a fetch response: `{"records":[…]` and the filter statistics. The caller writes the rest.
 pub(crate) struct PageWriter<'l> {
     limits: &'l PageLimits,
     out: Vec<u8>,
@@ -59,12 +60,12 @@ pub(crate) struct PageWriter<'l> {
     partition: PartitionIndex,
     tally: FilterCounts,
     begun: Instant,
-    /// Whether a record did not fit.
+    /// Whether the response has reached its record or byte limit, so that a record had to be left out.
     is_full: bool,
 }
 
 impl<'l> PageWriter<'l> {
-    /// A page for `stored_bytes` of batches. `admission` counts its memory.
+    /// Creates a writer sized for `stored_bytes` of record batches. Memory is reserved from the limit `admission`.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -92,12 +93,12 @@ impl<'l> PageWriter<'l> {
         self.records
     }
 
-    /// Whether the page has records, or a filter has passed over some.
+    /// Whether the page has records, or a filter has skipped some.
     pub(crate) fn has_progress(&self) -> bool {
         self.records > 0 || self.tally.scanned > 0
     }
 
-    /// The text so far, and the permit for its memory.
+    /// Returns the JSON written so far, and its memory reservation.
     pub(crate) fn finish(mut self, is_caught_up: bool) -> (Vec<u8>, Permit) {
         self.out.push(b']');
         if self.limits.filter.is_some() {

@@ -1,5 +1,5 @@
-//! One record's value as the body of a response, with headers that keep a browser from running it. A CloudEvent has its
-//! attributes as headers, as the binary mode of its HTTP binding.
+//! Returns one record's value as a response body, with headers that stop a browser from executing it. A CloudEvent's
+//! attributes become headers, as in the binary mode of the CloudEvents HTTP binding.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -23,13 +23,14 @@ const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
 const KEY_OMITTED: HeaderName = HeaderName::from_static("record-key-omitted");
 const TIMESTAMP: HeaderName = HeaderName::from_static("record-timestamp");
 const TOMBSTONE: HeaderName = HeaderName::from_static("record-tombstone");
-/// The record is a CloudEvent whose attributes cannot be headers.
+/// The response header that says that a CloudEvent's attributes were left out because they cannot be HTTP headers.
 const EVENT_OMITTED: HeaderName = HeaderName::from_static("record-event-omitted");
 
-/// Kafka's clients can write longer keys. With such a header, HTTP clients would refuse the response.
+/// The longest key that is sent in a header. Kafka clients can write longer keys, but HTTP clients would reject the
+/// response.
 const KEY_BYTES_MAX: usize = 64 << 10;
 
-/// Types that a browser may show: none of them can run scripts.
+/// The media types that a browser may display inline, because they cannot run scripts.
 const SHOWN: &[&str] = &[
     "application/json",
     "text/plain",
@@ -68,8 +69,8 @@ pub(crate) fn headers(found: &FoundRecord) -> HeaderMap {
     headers
 }
 
-/// A key of visible ASCII is written as it is. HTTP drops white space at the ends of a header, so such keys are written
-/// as base64.
+/// Writes a visible-ASCII key unchanged. Other keys are written as base64, including keys with leading or trailing
+/// white space, which HTTP would strip.
 fn put_key(headers: &mut HeaderMap, key: &[u8]) {
     if key.len() > KEY_BYTES_MAX {
         headers.insert(KEY_OMITTED, HeaderValue::from_static("true"));
@@ -84,8 +85,8 @@ fn put_key(headers: &mut HeaderMap, key: &[u8]) {
     };
 }
 
-/// The record's header `content-type` if it is a media type, else the type of its encoding. `None` for an event whose
-/// data has no type: any type would be read as an attribute of it.
+/// The record's `content-type` header if it is a valid media type, otherwise the default type for its encoding. `None`
+/// for a CloudEvent without a data type, because readers would take any type as one of the event's attributes.
 fn content_type(found: &FoundRecord) -> Option<HeaderValue> {
     let stated = found.content_type.as_deref().filter(|stated| is_media_type(stated));
     if let Some(stated) = stated.and_then(|stated| HeaderValue::from_bytes(stated).ok()) {
@@ -119,23 +120,24 @@ fn is_shown(content_type: &HeaderValue) -> bool {
     SHOWN.iter().any(|shown| essence.eq_ignore_ascii_case(shown))
 }
 
-/// The parts of a record that a response with its value needs.
+/// A record that was looked up by offset, with the fields needed to return its value as an HTTP body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FoundRecord {
-    /// In ms since 1970-01-01 UTC.
+    /// The record's timestamp, in ms since 1970-01-01 UTC.
     timestamp: i64,
     encoding: Encoding,
     key: Option<Vec<u8>>,
-    /// `None` for a tombstone.
+    /// The record's value; `None` for a tombstone.
     pub(crate) value: Option<Bytes>,
     /// The value of the first header `content-type`.
     content_type: Option<Vec<u8>>,
-    /// The attributes of a CloudEvent in binary mode; empty for other records. `None` if they cannot be headers.
+    /// The response headers for a binary-mode CloudEvent; empty for other records. `None` if the event's attributes
+    /// cannot be sent as HTTP headers.
     event: Option<Vec<(HeaderName, HeaderValue)>>,
 }
 
 impl FoundRecord {
-    /// Gives a value without an encoding that of its topic, if the value is valid in it.
+    /// Applies the topic's default `value.encoding`, such as JSON, to a value that has no encoding and is valid in it.
     pub(crate) fn assuming(self, of_topic: Encoding, json_depth: usize) -> Self {
         let text = || std::str::from_utf8(self.value.as_deref()?).ok();
         let encoding = match (self.encoding, of_topic) {
@@ -153,7 +155,7 @@ impl From<&Record<'_>> for FoundRecord {
     fn from(record: &Record<'_>) -> Self {
         let content_type = record.headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-type"));
         let content_type = content_type.and_then(|header| header.value);
-        // Some readers take a whole event for the data of another one if there are attributes beside it.
+        // If a structured event also has attribute headers, some readers mistake it for the data of another event.
         let is_structured = content_type.is_some_and(is_structured);
         Self {
             timestamp: record.timestamp.millis(),
@@ -166,11 +168,11 @@ impl From<&Record<'_>> for FoundRecord {
     }
 }
 
-/// Finds the record at `offset`; `None` if there is none. The permit counts the record's key and value.
+/// Finds the record at `offset`; `None` if there is none. The returned permit reserves memory for its key and value.
 ///
 /// # Errors
-/// 500 `corrupt-log` if a batch before the record or its own cannot be read, 503 `overloaded` if there is no memory for
-/// the unpacked batch.
+/// 500 `corrupt-log` if the record's batch or an earlier one cannot be read; 503 `overloaded` if there is no memory to
+/// decompress the batch.
 pub(crate) fn find(
     batches: &Bytes,
     partition: PartitionIndex,
@@ -249,8 +251,8 @@ mod tests {
         }
     }
 
-    /// A value has its own media type or its encoding's. A browser saves types that could run scripts, instead of
-    /// showing them.
+    /// A value is served with its stored content type, or its encoding's default. Types that could run scripts are
+    /// served as downloads.
     #[test]
     fn media_types_are_kept_and_scripts_do_not_run() {
         for (encoding, stated, expected, is_saved) in [
@@ -275,8 +277,8 @@ mod tests {
         }
     }
 
-    /// A response with an event has its attributes, and no type if the data has none. A structured event has only its
-    /// type.
+    /// A binary-mode CloudEvent is returned with attribute headers, and with a content type only if its data has one. A
+    /// structured-mode event has only a content type.
     #[test]
     fn events_have_their_attributes() {
         let answer = |content_type: &[u8], id: &[u8]| {
@@ -328,8 +330,7 @@ mod tests {
         assert_eq!(found, [5, 6, 9, 11, 13]);
     }
 
-    /// A damaged batch is reported, and a batch that does not fit into memory is refused before it is unpacked for a
-    /// response.
+    /// A damaged batch is reported, and a batch that does not fit in memory is rejected before it is decompressed.
     #[test]
     fn damaged_and_large_batches_are_refused() {
         let mut damaged = ones(11, 3);

@@ -1,8 +1,8 @@
-//! Reads the bodies of requests, with limits on their size, their time, and the memory of all bodies together.
+//! Reads request bodies, with limits on their size, their duration, and the total memory of all bodies.
 //!
 //! The next part of a body has to arrive within [`Limits::body_idle_timeout_ms`]. A body that is read as a whole may
-//! take that time plus one second for each 64 KiB, and 10 minutes at most. Otherwise the request fails with 408
-//! `request-timeout`.
+//! take that time plus one second for each 64 KiB, and 10 minutes at most. A request that exceeds either limit fails
+//! with 408 `request-timeout`.
 //!
 //! `Content-Length` reserves no memory beyond 256 KiB. Bytes count in the node's limit when they arrive, until the
 //! [`BodyMemory`] is dropped.
@@ -29,12 +29,12 @@ use crate::state::ApiState;
 const DECODE_BYTES: usize = 64 << 10;
 /// After this many decompressed bytes, other tasks of the thread may run.
 const YIELD_BYTES: usize = 1 << 20;
-/// The lowest rate at which a whole body may arrive, after a first idle timeout. Otherwise a few bytes now and then
-/// would keep it open.
+/// The minimum rate at which a non-streaming body must arrive, after an initial allowance of one idle timeout. Without
+/// it, a client could keep a request open by trickling bytes.
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// The buffer for a body with a `Content-Length` is allocated at once up to this size.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
-/// The longest time for a whole body of any size.
+/// The maximum time for receiving a non-streaming body of any size.
 const WHOLE_MAX: Duration = Duration::from_secs(600);
 
 /// Reads and decompresses a whole body.
@@ -76,8 +76,8 @@ async fn read_snappy(
     Ok((plain.into(), permit))
 }
 
-/// Whether the body is one block of snappy, as Prometheus' `remote_write` sends it. A block has references to all bytes
-/// before them, so it can't be decompressed in parts.
+/// Whether the body is one snappy block, as Prometheus' `remote_write` sends it. Such a body cannot be decompressed
+/// incrementally, because it can refer back to any earlier byte.
 fn is_snappy(headers: &HeaderMap) -> bool {
     let mut values = headers.get_all(CONTENT_ENCODING).iter();
     values.next().is_some_and(|value| value.as_bytes().trim_ascii().eq_ignore_ascii_case(b"snappy"))
@@ -98,7 +98,7 @@ async fn read_streamable(
         };
         if arriving.body.is_end_stream() {
             check_size(first.len(), limits)?;
-            // The client cannot delay this body any more, so a small produce is spared the count in its caller's share.
+            // The body has fully arrived, so the client cannot hold on to the memory. Skip the per-user limit.
             let permit = admission.of(LimitKind::Requests).whole().admit(first.len()).map_err(refuse)?;
             return Ok((first, permit.into())); // Most bodies arrive in one part and are not copied.
         }
@@ -119,7 +119,7 @@ async fn read_parts(
     while upload.large.await_client(arriving.read(&mut whole)).await?.is_some() {
         check_size(whole.len(), limits)?;
         upload.count(whole.len()).await.map_err(refuse)?;
-        // A wait for memory is not the fault of the client.
+        // Time spent waiting for memory does not count against the client.
         arriving.started = started + upload.waited;
     }
     Ok((whole.freeze(), upload.finish()))
@@ -134,13 +134,13 @@ fn check_size(size: usize, limits: &Limits) -> Result<(), ApiError> {
 
 fn too_large(limits: &Limits) -> ApiError {
     let limit = limits.body_bytes;
-    ApiError::new(ErrorCode::BodyTooLarge, format!("a body has at most {limit} bytes, as sent and as decoded"))
+    ApiError::new(ErrorCode::BodyTooLarge, format!("the body exceeds {limit} bytes, as sent or decompressed"))
         .with("limit", limit)
         .closing()
 }
 
-/// The problem for a body that is not read to its end. It closes the connection, because the rest would be read as the
-/// next request.
+/// Builds the error response for a request whose body was not fully read. It closes the connection, because the rest of
+/// the body would be mistaken for the next request.
 pub(super) fn refuse(error: tidegate_cluster::Error) -> ApiError {
     ApiError::from(error).closing()
 }
@@ -149,14 +149,14 @@ pub(super) fn refuse(error: tidegate_cluster::Error) -> ApiError {
 pub(super) struct IncomingBody {
     body: Body,
     decoder: Option<Box<Decoder>>,
-    /// Received but not yet decompressed.
+    /// Body bytes that were received but not yet decompressed.
     pending: Bytes,
-    /// From `Content-Length`.
+    /// The body's declared `Content-Length`, if any.
     length: Option<u64>,
     idle_timeout: Duration,
-    /// Whether the whole body has a time limit.
+    /// Whether the body is read as a whole, and so has an overall time limit, rather than streamed.
     is_whole: bool,
-    /// Whether the client may pause for any time.
+    /// Whether the client may pause indefinitely.
     pub(super) is_idle_allowed: bool,
     started: Instant,
     received: u64,
@@ -242,10 +242,10 @@ impl IncomingBody {
                 None => tokio::time::timeout(self.frame_timeout(), self.body.frame()).await,
             };
             let frame = match arrived {
-                Err(_) => return Err(ApiError::new(ErrorCode::RequestTimeout, "the body came too slowly").closing()),
+                Err(_) => return Err(ApiError::new(ErrorCode::RequestTimeout, "timed out reading the body").closing()),
                 Ok(None) => return Ok(None),
                 Ok(Some(Err(error))) => {
-                    // The body also fails when its caller's credential ends.
+                    // The body also fails when the caller's credential expires or is revoked.
                     let mut causes = std::iter::successors(std::error::Error::source(&error), |error| error.source());
                     let ended = causes
                         .find_map(|cause| cause.downcast_ref::<tidegate_cluster::Error>())
@@ -266,7 +266,7 @@ impl IncomingBody {
         }
     }
 
-    /// How long to wait for the next part.
+    /// How long to wait for more bytes of the body before timing out.
     fn frame_timeout(&self) -> Duration {
         if self.is_idle_allowed {
             return Duration::MAX;
@@ -278,7 +278,7 @@ impl IncomingBody {
     }
 }
 
-/// How long a whole body may take until `received` bytes of it have arrived.
+/// The time allowed for receiving the first `received` bytes of a non-streaming body.
 fn time_allowed(idle_timeout: Duration, received: u64) -> Duration {
     let at_lowest_rate = Duration::from_millis(received.saturating_mul(1_000) / BYTES_PER_SECOND_MIN);
     idle_timeout.saturating_add(at_lowest_rate).min(WHOLE_MAX)
@@ -320,8 +320,7 @@ mod tests {
         error.code()
     }
 
-    /// A body is read as it was sent, in one part or many, compressed or not. Its bytes count until the permit is
-    /// dropped.
+    /// A body is read intact, however it is split or compressed. Its memory stays reserved until the permit is dropped.
     #[tokio::test]
     async fn whole_bodies_are_read() {
         let admission = Limit::new(LimitKind::Requests, 1 << 20);

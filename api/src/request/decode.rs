@@ -14,7 +14,7 @@ use crate::error::ApiError;
 /// The largest zstd window, 8 MiB (RFC 9659). The format would allow a few bytes to reserve 128 MiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 
-/// A content coding. The order is the node's preference for responses, the best last.
+/// An HTTP compression format (`Content-Encoding`). For responses, the node prefers later variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ContentCoding {
     /// The zlib format: HTTP's `deflate` is not the bare deflate format.
@@ -56,7 +56,7 @@ pub(crate) fn content_coding(headers: &HeaderMap) -> Result<Option<ContentCoding
     let unsupported = || {
         ApiError::new(
             ErrorCode::UnsupportedContentEncoding,
-            "Content-Encoding is one of gzip, zstd, br and deflate; snappy only for bodies that are no streams",
+            "Content-Encoding must be gzip, zstd, br or deflate, or snappy if the body is not a stream",
         )
     };
     let mut values = headers.get_all(CONTENT_ENCODING).iter();
@@ -87,7 +87,7 @@ pub(crate) struct Decoder {
     codec: Codec,
     /// Whether the input so far ends with a complete stream.
     ended: bool,
-    /// Whether there was any input.
+    /// Whether the decoder has received any bytes yet.
     begun: bool,
 }
 
@@ -144,7 +144,7 @@ impl Decoder {
         if self.begun && !self.ended { Err(undecodable()) } else { Ok(()) }
     }
 
-    /// Begins another stream behind the first one, which only gzip and zstd allow.
+    /// Starts decoding a concatenated stream, which only gzip and zstd allow.
     fn begin_again(&mut self) -> Result<(), ApiError> {
         match &mut self.codec {
             Codec::Gzip(inflate) => *inflate = gzip(),
@@ -223,9 +223,9 @@ fn zstd() -> Result<ZstdDecoder<'static>, ApiError> {
     Ok(decoder)
 }
 
-/// The problem for a body that is damaged or has another encoding.
+/// The error for a request body that is corrupt or does not match its `Content-Encoding`.
 pub(super) fn undecodable() -> ApiError {
-    ApiError::malformed_body("the body does not decode as its Content-Encoding says").closing()
+    ApiError::malformed_body("the body is corrupt or does not match its Content-Encoding").closing()
 }
 
 #[cfg(test)]

@@ -22,18 +22,18 @@ use crate::state::ApiState;
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 
-/// What happens to unknown fields.
+/// Whether unknown fields in a JSON request body are rejected or ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Handling {
-    /// Refuse the request.
+    /// Reject a request that has unknown fields.
     #[default]
     Strict,
-    /// Ignore them, and list them in the response as `ignored_fields`.
+    /// Ignore unknown fields, and list them in the response as `ignored_fields`.
     Lenient,
 }
 
 impl Handling {
-    /// Reads the `Prefer` header (RFC 7240).
+    /// Reads from the `Prefer` header (RFC 7240) whether the client wants unknown fields to be ignored.
     pub fn of(headers: &HeaderMap) -> Self {
         let mut preferences = headers
             .get_all(PREFER)
@@ -45,8 +45,8 @@ impl Handling {
     }
 }
 
-/// JSON pointers of ignored fields. As a part of a response, it adds `ignored_fields` to the body, which must be a JSON
-/// object. An empty list adds nothing.
+/// JSON pointers to the unknown request fields that were ignored. When a handler returns a non-empty list, it is added
+/// as `ignored_fields` to the response body, which must be a JSON object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IgnoredFields(pub Vec<String>);
 
@@ -62,12 +62,11 @@ impl IntoResponseParts for IgnoredFields {
     }
 }
 
-/// A body of JSON as a `T`.
+/// A JSON request body, parsed as a `T`.
 #[derive(Debug)]
 pub struct Json<T> {
-    /// The value.
     pub value: T,
-    /// Unknown fields. The handler must make them a part of its response.
+    /// The unknown fields that were ignored. The handler must include this value in its response.
     pub ignored: IgnoredFields,
     /// Counts the bytes of the body in the node's memory limit.
     pub permit: Permit,
@@ -81,7 +80,7 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
         let state = &state.of_request(&parts);
         require_json(&parts.headers)?;
         let (bytes, _) = read_body(state, &parts.headers, body).await?;
-        // A long poll keeps its body, so even a small one counts in the caller's share.
+        // A long poll keeps its body in memory, so even a small body counts against the per-user limit.
         let permit = state.gateway_of_admitted()?.request_memory().admit(bytes.len())?;
 
         let audited = parts.extensions.get::<AuditedBody>();
@@ -178,12 +177,12 @@ fn refused(error: &serde_json::Error, tracker: FieldTracker) -> ApiError {
         .with("pointer", shortened(&pointer))
 }
 
-/// Limits how much of the request a message repeats.
+/// Truncates text from the request so that it can be quoted in an error message.
 fn shortened(text: &str) -> String {
     text.chars().take(256).collect()
 }
 
-/// The message of `serde` without the position and without values of the request.
+/// Returns `serde`'s error message without its position, and without request values, which may be secret.
 fn description(error: &serde_json::Error) -> String {
     let full = error.to_string();
     let what = full.rfind(" at line ").map_or(full.as_str(), |end| &full[..end]);
@@ -203,7 +202,7 @@ fn description(error: &serde_json::Error) -> String {
     what.to_owned() // A message of this crate.
 }
 
-/// The type in a description of a value (`string "abc"` → `string`).
+/// Extracts the type from `serde`'s description of an unexpected value (`string "abc"` → `string`).
 fn name_of(found: &str) -> &str {
     found.split(['"', '`', ',']).next().unwrap_or_default().trim_end()
 }
@@ -215,7 +214,7 @@ fn describe_type(expected: &str) -> String {
         "a map" => "an object".to_owned(),
         "u16" => "an integer from 0 to 65535".to_owned(),
         "u32" => "an integer from 0 to 4294967295".to_owned(),
-        "u64" | "usize" => "an integer from 0".to_owned(),
+        "u64" | "usize" => "a non-negative integer".to_owned(),
         "i32" | "i64" => "an integer".to_owned(),
         other if other.starts_with("struct ") => "an object".to_owned(),
         other => other.to_owned(),

@@ -1,11 +1,12 @@
-//! Reads bodies of lines in pieces. A body may be endless; only one piece of it is in memory.
+//! Reads line-delimited bodies in pieces, where a piece is a group of consecutive lines. A body may be unbounded,
+//! because only one piece is in memory.
 //!
 //! | [`SplitRule`] | a piece ends | effect |
 //! |---|---|---|
-//! | [`SplitRule::Counted`] | when it is full, or at the proper end of the body | a repeated body has the same pieces |
+//! | [`SplitRule::Counted`] | when it is full, or at the proper end of the body | a retried body has the same pieces |
 //! | [`SplitRule::Arrived`] | after the last complete line that has arrived | no line waits, and the client may pause |
 //!
-//! If a body breaks off, the bytes behind its last line feed are never returned.
+//! If a body is interrupted, the bytes after its last line feed are never returned.
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -22,28 +23,28 @@ use super::upload::{BodyLimits, BodyMemory, SMALL_START_BYTES, Upload};
 use crate::error::ApiError;
 use crate::state::ApiState;
 
-/// The longest incomplete line that a pausing client may leave in memory. Programs write up to this much to a pipe at
-/// once, and their writes seldom end with a line. The rest of a longer line has to follow within
-/// [`Limits::body_idle_timeout_ms`].
+/// The longest incomplete line after which a streaming client may pause indefinitely. It is allowed because programs
+/// write to pipes in blocks of up to this size, which seldom end at a line break. The rest of a longer line must arrive
+/// within [`Limits::body_idle_timeout_ms`].
 const PAUSED_BYTES_MAX: usize = SMALL_START_BYTES;
 
-/// Where a piece ends.
+/// How a streamed request body is split into groups of lines, each of which is processed as a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SplitRule {
-    /// After a fixed number of lines or bytes.
+    /// A group of lines ends after a fixed number of lines or bytes, so a retried body is split the same way.
     Counted,
-    /// After the last complete line that has arrived.
+    /// A group of lines ends with the last complete line received, so no line waits for later ones.
     Arrived,
 }
 
-/// Reads a body of lines.
+/// Reads a line-delimited request body incrementally, a group of lines at a time.
 pub struct BodyLines {
     arriving: IncomingBody,
     cut: SplitRule,
     admission: Box<dyn BodyLimits>,
-    /// Decompressed bytes that no piece contains yet.
+    /// Decompressed bytes that have not been returned as lines yet.
     buffer: BytesMut,
-    /// Counts the bytes in `buffer`, except for those of an unfinished read.
+    /// The memory reservation for `buffer`, excluding the bytes of a read in progress.
     upload: Upload,
     line_bytes_max: usize,
     next_line: u64,
@@ -59,12 +60,12 @@ pub struct Lines {
     pub first_line: u64,
     /// The lines without their line feeds. Empty lines are included.
     pub lines: Vec<Bytes>,
-    /// Counts their bytes in the node's memory limit.
+    /// The memory reservation for these lines.
     pub memory: BodyMemory,
 }
 
 impl BodyLines {
-    /// A reader of `body`. A line may be as long as the whole body of another request.
+    /// Creates a reader for `body`. The size limit for a whole request body applies to each line.
     ///
     /// # Errors
     /// 415 `unsupported-content-encoding`, 503 `overloaded`, `starting`, `draining`.
@@ -104,9 +105,9 @@ impl BodyLines {
         self.next_line
     }
 
-    /// Waits for the next piece: `lines_max` lines, or fewer if they have `bytes_max` bytes. It is shorter at the
-    /// proper end of the body, and with [`SplitRule::Arrived`] if no more lines have arrived. Returns `None` after the
-    /// last piece. If this future is dropped, the next call begins with the same line.
+    /// Waits for the next group of lines, which ends at `lines_max` lines or `bytes_max` bytes. A group is shorter at
+    /// the normal end of the body, and with [`SplitRule::Arrived`] if no more lines have arrived. Returns `None` after
+    /// the last group. If this future is dropped, the next call starts at the same line.
     ///
     /// # Errors
     /// 413 `body-too-large` for a line over the limit, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`.
@@ -140,10 +141,10 @@ impl BodyLines {
         Ok(Some(self.take(&found, line_start)))
     }
 
-    /// Reads up to `bytes_max` bytes ahead while the caller writes the previous piece. This future never completes:
-    /// drop it when the piece is written.
+    /// Reads up to `bytes_max` bytes ahead while the caller writes the previous lines to the log. This future never
+    /// completes, so drop it when that write is done.
     pub async fn read_ahead(&mut self, bytes_max: usize) -> Infallible {
-        // It does not wait for memory, because the previous piece holds a part of the same limits.
+        // Do not wait for memory, because the previous piece still holds memory under the same limits.
         while self.upload.try_count(self.buffer.len())
             && self.buffer.len() < bytes_max
             && !self.ended
@@ -154,8 +155,8 @@ impl BodyLines {
         std::future::pending().await
     }
 
-    /// Waits until it is clear whether the body begins as JSON does, and leaves it unread. Returns its first byte, or
-    /// `None` for text.
+    /// Waits for enough bytes to tell whether the body looks like JSON, without consuming them. Returns the first byte
+    /// of the JSON, or `None` for text.
     ///
     /// # Errors
     /// As [`BodyLines::next_lines`].
@@ -171,7 +172,7 @@ impl BodyLines {
         }
     }
 
-    /// Reads the rest of the body as one text, which may be as long as a line.
+    /// Reads the rest of the body into one buffer, subject to the size limit for a line.
     ///
     /// # Errors
     /// As [`BodyLines::next_lines`].
@@ -189,7 +190,7 @@ impl BodyLines {
             return Ok(());
         }
         let line = self.next_line + lines_before as u64;
-        let detail = format!("line {line} has more than {} bytes", self.line_bytes_max);
+        let detail = format!("line {line} has more than {} bytes, which is the limit for a line", self.line_bytes_max);
         Err(ApiError::new(ErrorCode::BodyTooLarge, detail)
             .with("line", line)
             .with("limit", self.line_bytes_max)
@@ -377,7 +378,7 @@ mod tests {
     }
 
     proptest! {
-        /// With [`SplitRule::Counted`], the pieces depend only on the body, not on the parts in which it arrives.
+        /// With [`SplitRule::Counted`], lines are grouped the same way however the network splits the body.
         #[test]
         fn counted_pieces_do_not_depend_on_arrival(
             body in proptest::collection::vec(prop_oneof![Just(b'\n'), Just(b'a')], 0..200),

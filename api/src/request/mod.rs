@@ -1,4 +1,4 @@
-//! Reads the parts of a request: path, query, body, and headers about their form.
+//! Parses the parts of a request: the path, the query, the body, and the content negotiation headers.
 //!
 //! | part | read by | errors |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! Reads headers about the form of bodies: media type, entity tag, and the coding of the response.
+//! Parses the headers for content negotiation and caching: `Content-Type`, `Accept-Encoding` and `If-None-Match`.
 
 use axum::http::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue};
@@ -20,7 +20,7 @@ pub fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let mut parts = text.split(';').map(str::trim);
     let essence = parts.next().unwrap_or_default().to_ascii_lowercase();
     if let Some(charset) = parts.filter_map(charset).find(|charset| !UTF8.contains(&charset.as_str())) {
-        let detail = format!("the body is read as UTF-8, and its content type says {charset}");
+        let detail = format!("the body must be UTF-8, but its content type says {charset}");
         return Err(ApiError::new(ErrorCode::UnsupportedMediaType, detail));
     }
     Ok(Some(essence).filter(|essence| !essence.is_empty() && essence != "application/x-www-form-urlencoded"))
@@ -47,10 +47,10 @@ pub fn is_json(essence: &str) -> bool {
     essence == "application/json" || (essence.contains('/') && essence.ends_with("+json"))
 }
 
-/// Checks that the body is JSON by its media type. A body without a media type is taken for JSON.
+/// Checks that the body's media type is JSON. A body without a media type is treated as JSON.
 ///
-/// A browser's `fetch` calls a string `text/plain`. That is accepted with a bearer token, which no foreign page can
-/// make a browser send.
+/// A browser's `fetch` labels a string body as `text/plain`. That type is accepted together with a bearer token,
+/// because a cross-origin page cannot make a browser attach one.
 ///
 /// # Errors
 /// 415 `unsupported-media-type`.
@@ -63,15 +63,14 @@ pub fn require_json(headers: &HeaderMap) -> Result<(), ApiError> {
     match content_type(headers)?.as_deref() {
         Some("text/plain") if scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer ")) => Ok(()),
         Some(essence) if !is_json(essence) => {
-            Err(ApiError::new(ErrorCode::UnsupportedMediaType, "this path takes application/json")
+            Err(ApiError::new(ErrorCode::UnsupportedMediaType, "this path accepts application/json")
                 .with("supported", vec!["application/json"]))
         }
         Some(_) | None => Ok(()),
     }
 }
 
-/// Whether `If-None-Match` contains this tag. Weak and strong tags are equal, because the tag of a compressed response
-/// is weak.
+/// Whether `If-None-Match` contains `etag`. The weak prefix `W/` is ignored, because compression makes an `ETag` weak.
 pub fn etag_matches(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     let strong = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
     let Ok(own) = etag.to_str().map(strong) else {
@@ -81,8 +80,8 @@ pub fn etag_matches(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     named.flat_map(|value| value.split(',')).any(|tag| tag.trim() == "*" || strong(tag) == own)
 }
 
-/// The coding for the response by `Accept-Encoding`: the client's preference first, then zstd, br, gzip, deflate.
-/// `None` is no compression.
+/// Chooses the response's compression from `Accept-Encoding`: by the client's preference, with ties in the order zstd,
+/// br, gzip, deflate. `None` means no compression.
 pub(crate) fn accepted_coding(headers: &HeaderMap) -> Option<ContentCoding> {
     accepted_codings(headers).max().map(|(_, coding)| coding)
 }

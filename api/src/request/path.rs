@@ -1,4 +1,4 @@
-//! Reads the parameters of paths. A value that cannot be valid names nothing, so its error is 404, not 400.
+//! Parses path parameters. An invalid value cannot name an existing resource, so it returns 404 rather than 400.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use utoipa::IntoParams;
 
 use crate::error::ApiError;
 
-/// `{topic}` of the path.
+/// The URL path parameter `{topic}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct TopicPath {
@@ -24,7 +24,7 @@ pub struct TopicPath {
     pub topic: TopicName,
 }
 
-/// `{topic}` and `{partition}` of the path.
+/// The URL path parameters `{topic}` and `{partition}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct PartitionPath {
@@ -36,7 +36,7 @@ pub struct PartitionPath {
     pub partition: PartitionIndex,
 }
 
-/// `{topic}`, `{partition}` and `{offset}` of the path.
+/// The URL path parameters `{topic}`, `{partition}` and `{offset}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct RecordPath {
@@ -51,7 +51,7 @@ pub struct RecordPath {
     pub offset: u64,
 }
 
-/// `{node_id}` of the path.
+/// The URL path parameter `{node_id}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct NodePath {
@@ -60,7 +60,7 @@ pub struct NodePath {
     pub node_id: NodeId,
 }
 
-/// `{reassignment_id}` of the path.
+/// The URL path parameter `{reassignment_id}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct ReassignmentPath {
@@ -69,7 +69,7 @@ pub struct ReassignmentPath {
     pub reassignment_id: u64,
 }
 
-/// `{group}` of the path.
+/// The URL path parameter `{group}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct GroupPath {
@@ -78,7 +78,7 @@ pub struct GroupPath {
     pub group: GroupId,
 }
 
-/// `{group}` and `{member}` of the path.
+/// The URL path parameters `{group}` and `{member}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct GroupMemberPath {
@@ -90,11 +90,11 @@ pub struct GroupMemberPath {
     pub member: MemberId,
 }
 
-/// `{queue}` of the path.
+/// The URL path parameter `{queue}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct QueuePath {
-    /// The queue's name. ACLs treat it as that of a group.
+    /// The queue's name. ACLs treat it as a group name.
     #[param(value_type = String, min_length = 1, max_length = 255, example = "mail")]
     pub queue: GroupId,
 }
@@ -107,20 +107,22 @@ impl<S: Send + Sync> FromRequestParts<S> for QueuePath {
     }
 }
 
+/// Validates a queue's name.
+///
 /// # Errors
 /// 422 `validation-failed`.
 pub(crate) fn read_queue_name(text: &str) -> Result<GroupId, ApiError> {
     GroupId::new(text).map_err(|error| ApiError::invalid("/queue", "queue-name", error.to_string()))
 }
 
-/// `{receipt}` and `{ack_type}` of the path.
+/// The URL path parameters of a request that acknowledges one queue record.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct AckPath {
-    /// The receipt of the delivery.
+    /// The receipt that came with the queue record, which identifies this delivery.
     #[param(example = "AQAFAGJp3JbXq1xk")]
     pub(crate) receipt: String,
-    /// `ack`, `nack`, `reject`, `extend` or `release`, as in `settleRecords`.
+    /// The acknowledgement type: `ack`, `nack`, `reject`, `extend` or `release`, as in `settleRecords`.
     #[param(pattern = "^(ack|nack|reject|extend|release)$", example = "ack")]
     pub(crate) ack_type: String,
 }
@@ -134,7 +136,7 @@ impl<S: Send + Sync> FromRequestParts<S> for AckPath {
     }
 }
 
-/// `{name}` of a producer in the path.
+/// The producer name in the URL path.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct ProducerPath {
@@ -153,14 +155,14 @@ impl<S: Send + Sync> FromRequestParts<S> for ProducerPath {
             return Err(ApiError::invalid(
                 "/name",
                 "producer-name",
-                "a producer's name is 1 to 128 visible ASCII characters",
+                "a producer's name must be 1 to 128 visible ASCII characters",
             ));
         }
         Ok(Self { name: name.to_owned() })
     }
 }
 
-/// `{user}` of the path.
+/// The URL path parameter `{user}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct UserPath {
@@ -177,11 +179,11 @@ impl<S: Send + Sync> FromRequestParts<S> for UserPath {
     }
 }
 
-/// `{token_id}` of the path.
+/// The URL path parameter `{token_id}`.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct TokenPath {
-    /// The id of the token or the key, not its secret.
+    /// The public id of the token or API key, not its secret.
     #[param(value_type = String, example = "3fa91c0d5e7b2a64")]
     pub token_id: TokenId,
 }
@@ -193,12 +195,12 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
         let id = TokenId::parse(param(&path_params(parts, state).await?, "token_id"));
         Ok(Self {
             token_id: id
-                .ok_or_else(|| ApiError::new(ErrorCode::TokenNotFound, "the id of a token is 16 hexadecimal digits"))?,
+                .ok_or_else(|| ApiError::new(ErrorCode::TokenNotFound, "a token id must be 16 hexadecimal digits"))?,
         })
     }
 }
 
-/// `{transaction_id}` of the path.
+/// The URL path parameter `{transaction_id}`.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub struct TransactionPath {
@@ -215,17 +217,19 @@ impl<S: Send + Sync> FromRequestParts<S> for TransactionPath {
     }
 }
 
+/// Parses the id of a transaction.
+///
 /// # Errors
 /// 404 `transaction-not-found`.
 pub(crate) fn read_transaction_id(text: &str) -> Result<TransactionId, ApiError> {
     TransactionId::from_str(text).map_err(|error| ApiError::new(ErrorCode::TransactionNotFound, error.to_string()))
 }
 
-/// `{step}` of the path.
+/// The URL path parameter `{step}`, which numbers the write requests of a transaction.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct StepPath {
-    /// The step's number, counted from 0.
+    /// The number of this write request (step) within the transaction, counted from 0.
     #[param(example = 0)]
     pub(crate) step: u32,
 }
@@ -235,15 +239,15 @@ impl<S: Send + Sync> FromRequestParts<S> for StepPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let step = number(param(&path_params(parts, state).await?, "step"));
-        Ok(Self { step: step.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "a step is a number from 0"))? })
+        Ok(Self { step: step.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "a step must be a number >= 0"))? })
     }
 }
 
-/// `{transactional_id}` of the path.
+/// The URL path parameter `{transactional_id}`.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct TransactionalIdPath {
-    /// The name, which the client chooses.
+    /// The transactional id, which the client chooses.
     #[param(value_type = String, min_length = 1, max_length = 255, example = "billing-1")]
     pub(crate) transactional_id: TransactionalId,
 }
@@ -257,6 +261,8 @@ impl<S: Send + Sync> FromRequestParts<S> for TransactionalIdPath {
     }
 }
 
+/// Validates a transactional id.
+///
 /// # Errors
 /// 422 `validation-failed`.
 pub(crate) fn read_transactional_id(text: &str) -> Result<TransactionalId, ApiError> {
@@ -277,12 +283,12 @@ impl<S: Send + Sync> FromRequestParts<S> for GroupPath {
 }
 
 impl GroupMemberPath {
-    /// The text of a cursor of this member.
+    /// Encodes this group member's positions as the opaque cursor string that clients receive.
     pub(crate) fn write_cursor(&self, cursor: &GroupCursor) -> String {
         URL_SAFE_NO_PAD.encode(cursor.encode(&self.group, &self.member))
     }
 
-    /// Reads a cursor of this member.
+    /// Decodes a cursor string from a client into this group member's positions.
     ///
     /// # Errors
     /// 400 `invalid-cursor`.
@@ -329,7 +335,7 @@ impl<S: Send + Sync> FromRequestParts<S> for RecordPath {
         let topic = topic(&params)?;
         let partition = partition(&params)?;
         let offset = number(param(&params, "offset"))
-            .ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "an offset is a number from 0"))?;
+            .ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "an offset must be an integer >= 0"))?;
         Ok(Self { topic, partition, offset })
     }
 }
@@ -349,7 +355,7 @@ impl<S: Send + Sync> FromRequestParts<S> for NodePath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = path_params(parts, state).await?;
         let id = number(param(&params, "node_id"))
-            .ok_or_else(|| ApiError::new(ErrorCode::NodeNotFound, "a node's id is a number"))?;
+            .ok_or_else(|| ApiError::new(ErrorCode::NodeNotFound, "a node id must be a number"))?;
         Ok(Self { node_id: NodeId::new(id) })
     }
 }
@@ -361,7 +367,8 @@ async fn path_params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<Raw
         .map_err(|rejection| ApiError::new(not_found(&rejection.body_text()), "the path does not decode to UTF-8"))
 }
 
-/// The error code for a path with a parameter that is not UTF-8. Only the text of axum's rejection names the parameter.
+/// Chooses the not-found error code for a path parameter that is not UTF-8. It inspects axum's error text, because
+/// nothing else says which parameter it was.
 fn not_found(rejection: &str) -> ErrorCode {
     match rejection.split('`').nth(1) {
         Some("topic") => ErrorCode::TopicNotFound,
@@ -384,7 +391,7 @@ fn topic(params: &RawPathParams) -> Result<TopicName, ApiError> {
 
 fn partition(params: &RawPathParams) -> Result<PartitionIndex, ApiError> {
     number(param(params, "partition")).map(PartitionIndex::new).ok_or_else(|| {
-        ApiError::new(ErrorCode::PartitionNotFound, "a partition is a number from 0")
+        ApiError::new(ErrorCode::PartitionNotFound, "a partition must be an integer >= 0")
             .with("topic", param(params, "topic"))
     })
 }
@@ -395,13 +402,15 @@ pub(crate) fn number<N: FromStr>(text: &str) -> Option<N> {
     text.parse().ok().filter(|_| is_plain)
 }
 
-/// The topic in a path, after a check that it has the partition in the path.
+/// Looks up a topic, and checks that it has the given partition.
 pub fn partition_of(gateway: &Gateway, topic: &str, partition: PartitionIndex) -> Result<Arc<Topic>, ApiError> {
     let topic = gateway.topic(topic)?;
     require_partition(&topic, partition)?;
     Ok(topic)
 }
 
+/// Checks that the topic has this partition.
+///
 /// # Errors
 /// 404 `partition-not-found`.
 pub(crate) fn require_partition(topic: &Topic, partition: PartitionIndex) -> Result<(), ApiError> {
@@ -421,7 +430,7 @@ pub fn is_producer_name(name: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// Each number has one valid form.
+    /// Numbers in paths are rejected if they have a sign or leading zeros.
     #[test]
     fn numbers_have_one_form() {
         assert_eq!((number::<u32>("0"), number::<u32>("4294967295")), (Some(0), Some(u32::MAX)));

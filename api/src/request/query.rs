@@ -1,4 +1,4 @@
-//! Reads query strings. Unknown and malformed parameters are refused. Only lists can be repeated.
+//! Parses query strings. Unknown and malformed parameters are rejected, and only list parameters may be repeated.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,7 +14,7 @@ use tidegate_types::suggest::nearest;
 
 use crate::error::ApiError;
 
-/// The query of a path without parameters: each parameter is unknown.
+/// The query type for routes that accept no parameters.
 #[derive(Debug, serde::Deserialize)]
 pub struct NoParameters {}
 
@@ -43,7 +43,7 @@ pub fn require_range<N: Copy + PartialOrd + fmt::Display>(
 ) -> Result<(), ApiError> {
     if number < min || number > max {
         let name = parameter.trim_start_matches(['?', '/']);
-        return Err(ApiError::invalid(parameter, "out-of-range", format!("{name} is from {min} to {max}")));
+        return Err(ApiError::invalid(parameter, "out-of-range", format!("{name} must be from {min} to {max}")));
     }
     Ok(())
 }
@@ -59,16 +59,17 @@ pub(crate) fn parse<T: DeserializeOwned>(query: &str) -> Result<T, ApiError> {
         let name = decoded(name)?;
         let value = decoded(value)?;
         if pairs.len() == PARAMETERS_MAX {
-            return Err(ApiError::new(ErrorCode::UnknownParameter, "more parameters than there can be"));
+            return Err(ApiError::new(ErrorCode::UnknownParameter, "too many query parameters"));
         }
-        // Repeated parameters stand together.
+        // Keep the values of a repeated parameter next to each other.
         let place = pairs.iter().rposition(|(known, _)| *known == name).map_or(pairs.len(), |last| last + 1);
         pairs.insert(place, (name, value));
     }
     T::deserialize(Parameters { pairs: &pairs }).map_err(|failure| failure.into_api_error())
 }
 
-/// More than any route has. The limit is needed because each parameter is compared with all others.
+/// The maximum number of parameters, which is more than any route needs. A limit is required because each parameter is
+/// compared with all others.
 const PARAMETERS_MAX: usize = 64;
 
 /// Decodes a name or value: `+` is a space, `%xx` a byte.
@@ -86,7 +87,7 @@ fn decoded(text: &str) -> Result<Cow<'_, str>, ApiError> {
     }
 }
 
-/// Limits how much of the request a message repeats.
+/// Truncates text from the request so that it can be quoted in an error message.
 fn shortened(text: &str) -> String {
     text.chars().take(64).collect()
 }
@@ -115,7 +116,7 @@ impl Failure {
         }
     }
 
-    /// Sets the parameter if it is not known yet.
+    /// Attaches the query parameter's name to the error, unless the error already has one.
     fn with_parameter(self, name: &str) -> Self {
         match self {
             Self::Malformed { parameter, reason } if parameter.is_empty() => {
@@ -143,15 +144,15 @@ impl serde::de::Error for Failure {
     }
 
     fn invalid_type(_: serde::de::Unexpected<'_>, expected: &dyn serde::de::Expected) -> Self {
-        Self::custom(format_args!("it is not {expected}"))
+        Self::custom(format_args!("must be {expected}"))
     }
 
     fn invalid_value(_: serde::de::Unexpected<'_>, expected: &dyn serde::de::Expected) -> Self {
-        Self::custom(format_args!("it is not {expected}"))
+        Self::custom(format_args!("must be {expected}"))
     }
 
     fn unknown_variant(_: &str, expected: &'static [&'static str]) -> Self {
-        Self::custom(format_args!("it is one of {}", expected.join(", ")))
+        Self::custom(format_args!("must be one of {}", expected.join(", ")))
     }
 
     fn missing_field(field: &'static str) -> Self {
@@ -216,7 +217,7 @@ impl<'a> MapAccess<'a> for Pairs<'a> {
     }
 }
 
-/// One value, which its field's type tells how to read.
+/// Deserializes one parameter value according to its field's type.
 struct Value<'a> {
     given: &'a [(Cow<'a, str>, Cow<'a, str>)],
 }
@@ -237,7 +238,7 @@ macro_rules! numbers {
     };
 }
 
-/// Accepts digits and a leading minus. The standard parser would accept `+` as well.
+/// Parses an integer. Unlike the standard parser, it rejects a leading `+`.
 fn parse_number<N: std::str::FromStr>(text: &str) -> Option<N> {
     let plain = text.strip_prefix('-').unwrap_or(text).bytes().all(|b| b.is_ascii_digit());
     text.parse().ok().filter(|_| plain)
@@ -247,19 +248,19 @@ impl<'de> Deserializer<'de> for Value<'de> {
     type Error = Failure;
 
     numbers! {
-        deserialize_u8 visit_u8 u8, "it is not an integer from 0 to 255";
-        deserialize_u16 visit_u16 u16, "it is not an integer from 0 to 65535";
-        deserialize_u32 visit_u32 u32, "it is not an integer from 0 to 4294967295";
-        deserialize_u64 visit_u64 u64, "it is not an integer from 0";
-        deserialize_i32 visit_i32 i32, "it is not an integer";
-        deserialize_i64 visit_i64 i64, "it is not an integer";
+        deserialize_u8 visit_u8 u8, "must be an integer from 0 to 255";
+        deserialize_u16 visit_u16 u16, "must be an integer from 0 to 65535";
+        deserialize_u32 visit_u32 u32, "must be an integer from 0 to 4294967295";
+        deserialize_u64 visit_u64 u64, "must be a non-negative integer";
+        deserialize_i32 visit_i32 i32, "must be an integer";
+        deserialize_i64 visit_i64 i64, "must be an integer";
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         match self.text()? {
             "true" => visitor.visit_bool(true),
             "false" => visitor.visit_bool(false),
-            _ => Err(Failure::custom("it is neither true nor false")),
+            _ => Err(Failure::custom("must be true or false")),
         }
     }
 
@@ -361,7 +362,7 @@ mod tests {
         assert_eq!(parse::<Fetch>("ofset=1").unwrap_err().extras()["did_you_mean"], "offset");
         assert_eq!(
             parse::<Fetch>("at=end").unwrap_err().detail(),
-            "query parameter 'at': it is one of earliest, latest"
+            "query parameter 'at': must be one of earliest, latest"
         );
         assert_eq!(parse::<Fetch>("prefix=%ff").unwrap_err().code(), ErrorCode::MalformedParameter);
     }

@@ -23,7 +23,7 @@ const IGNORED_MAX: usize = 100;
 pub(super) struct FieldTracker {
     /// Whether unknown fields are ignored and listed.
     is_lenient: bool,
-    /// Where the deserialization is, or where it failed.
+    /// The path to the JSON value that is being parsed, or to the value that caused the error.
     path: Vec<Segment>,
     /// JSON pointers of ignored fields.
     pub(super) ignored: Vec<String>,
@@ -31,7 +31,6 @@ pub(super) struct FieldTracker {
     pub(super) unknown: Option<Unknown>,
 }
 
-/// An unknown field.
 #[derive(Debug)]
 pub(super) struct Unknown {
     pub(super) field: String,
@@ -77,7 +76,7 @@ impl FieldTracker {
     }
 }
 
-/// A deserializer, visitor, seed or access that reports to a [`FieldTracker`].
+/// Wraps a `serde` deserializer or one of its helpers, to report the position and unknown fields to a [`FieldTracker`].
 pub(super) struct Tracked<'t, X> {
     inner: X,
     tracker: &'t mut FieldTracker,
@@ -89,7 +88,7 @@ impl<'t, X> Tracked<'t, X> {
     }
 }
 
-/// A visitor whose accesses are tracked.
+/// Wraps a `serde` visitor, so that nested objects and arrays are also checked for unknown fields.
 struct TrackedVisitor<'t, V> {
     visitor: V,
     tracker: &'t mut FieldTracker,
@@ -222,7 +221,7 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for TrackedVisitor<'_, V> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<V::Value, A::Error> {
-        // `serde` would accept an array of the fields' values, which the contract does not.
+        // `serde` would accept a struct as an array of field values, but the API does not allow that.
         if self.fields.is_some() {
             return Err(A::Error::custom("invalid type: sequence, expected an object"));
         }
@@ -258,7 +257,7 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for TrackedSeq<'_, A> {
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
         self.tracker.path.push(Segment::Index(self.index));
         self.index += 1;
-        // After an error, the path stays and tells the position.
+        // On an error the path is not popped, so it gives the error's location.
         let element = self.seq.next_element_seed(Tracked::new(seed, self.tracker))?;
         self.tracker.path.pop();
         Ok(element)
@@ -273,7 +272,7 @@ struct TrackedMap<'t, A> {
     map: A,
     tracker: &'t mut FieldTracker,
     fields: Option<&'static [&'static str]>,
-    /// The keys of a map so far. Structs detect duplicates themselves.
+    /// The map keys read so far, for detecting duplicates. Structs detect duplicate fields themselves.
     seen: BTreeSet<String>,
 }
 

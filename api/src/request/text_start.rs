@@ -1,9 +1,9 @@
-//! How texts begin: byte order marks, and whether they look like JSON.
+//! Inspects the start of a body to detect byte order marks and to distinguish JSON from plain text.
 
-/// The mark that programs for Windows write before UTF-8. It is not part of the text.
+/// The UTF-8 byte order mark, which Windows programs write at the start of a text.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The text behind its byte order mark, if it has one.
+/// Strips a leading byte order mark, if there is one.
 pub fn without_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
@@ -13,19 +13,19 @@ pub fn is_utf16(text: &[u8]) -> bool {
     text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff")
 }
 
-/// How a text begins.
+/// Whether the start of a text looks like JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JsonStart {
-    /// As an object, or as an array of objects, arrays or strings. This is the first byte.
+    /// The text starts like a JSON object, or an array of objects, arrays or strings. Holds the opening bracket.
     Json(u8),
-    /// Otherwise. Log lines often begin with a bracket: `[error] …`, `[12.5] …`.
+    /// The text is not JSON. This includes log lines that start with a bracket: `[error] …`, `[12.5] …`.
     Text,
-    /// More bytes are needed.
+    /// More bytes are needed to tell JSON from plain text.
     Unclear,
 }
 
 impl JsonStart {
-    /// How `text` begins, white space and a byte order mark aside.
+    /// Classifies the start of `text`, ignoring white space and a byte order mark.
     pub fn of(text: &[u8]) -> Self {
         if text.len() < BYTE_ORDER_MARK.len() && BYTE_ORDER_MARK.starts_with(text) {
             return Self::Unclear;

@@ -1,8 +1,8 @@
-//! Counts the bytes of a body as they arrive.
+//! Reserves memory for a request body as its bytes arrive.
 //!
-//! A small body is refused if the node has no memory, because a retry costs little. If large ones were treated like
-//! that, their beginnings would fill the memory, and nearly all of them would be refused halfway. So they wait, as
-//! [`Incoming`] describes.
+//! If the node has no memory left, a small body is rejected, because a retry is cheap. A large body waits instead, as
+//! [`Incoming`] describes. If large bodies did not wait, partly received bodies would fill the memory, and nearly all
+//! of them would be rejected halfway.
 
 use std::borrow::Borrow;
 use std::time::{Duration, Instant};
@@ -11,14 +11,16 @@ use tidegate_cluster::{Error, Gateway, Incoming, Limit, LimitKind, Permit, Permi
 
 use crate::state::WaitingBodies;
 
-/// The largest stated length of a small body.
+/// The largest request body that is rejected at once when memory is short. Larger bodies wait for memory instead.
 const SMALL_BODY_BYTES: usize = 2 << 20;
-/// Under load, a body of unknown size is small only up to this size, because it keeps these bytes while it waits.
+/// Once an eighth of the memory for small requests is in use, a body of unknown length may take only this much of it,
+/// because it keeps that memory while it waits for more.
 pub(super) const SMALL_START_BYTES: usize = 64 << 10;
-/// Many clients give up after 30 s, and a timeout would not tell them that nothing was written.
+/// How long a request body may wait for memory. It is below the 30 s timeout of many clients, so that they learn that
+/// nothing was written.
 const MEMORY_WAIT: Duration = Duration::from_secs(20);
 
-/// A caller's shares of the limits for bodies.
+/// A caller's per-user memory limits for request bodies.
 pub(super) trait BodyLimits: Send + Sync {
     fn of(&self, kind: LimitKind) -> &Limit;
 
@@ -37,7 +39,7 @@ impl<G: Borrow<Gateway> + Send + Sync> BodyLimits for (G, Option<WaitingBodies>)
     }
 }
 
-/// Counts a body in the node's limits. Keep it as long as the bytes.
+/// The memory reserved for a body. Keep this value for as long as the body's bytes are in memory.
 #[derive(Debug)]
 pub struct BodyMemory {
     pub(super) small: Permit,
@@ -50,7 +52,7 @@ impl From<Permit> for BodyMemory {
     }
 }
 
-/// The memory of a body that is being received, or of one piece of its lines.
+/// The growing memory reservation for a request body that is arriving, or for one group of a streamed body's lines.
 pub(super) struct Upload {
     small: Permit,
     requests: Limit,
@@ -58,12 +60,12 @@ pub(super) struct Upload {
     pub(super) large: Incoming,
     counted: usize,
     waiting_bodies: Option<Limit>,
-    /// How long it has waited for memory.
+    /// How long the body has waited for memory.
     pub(super) waited: Duration,
 }
 
 impl Upload {
-    /// `length` is the size after decompression, if that is known.
+    /// Creates an empty memory reservation for a body. `length` is its decompressed size, if known.
     pub(super) fn new(limits: &dyn BodyLimits, length: Option<usize>, bytes_max: usize) -> Self {
         let requests = limits.of(LimitKind::Requests);
         let small_bytes_max = match length {
@@ -83,12 +85,12 @@ impl Upload {
         }
     }
 
-    /// Takes over bytes that the previous piece has counted.
+    /// Starts the reservation at `bytes`, for data that is still buffered from reading the previous group of lines.
     pub(super) fn starting_with(self, bytes: usize) -> Self {
         Self { small: self.requests.overdraw(bytes), counted: bytes, ..self }
     }
 
-    /// Counts the first `total` bytes without waiting. Returns whether they fit.
+    /// Reserves memory for the first `total` bytes without waiting. Returns whether they fit.
     pub(super) fn try_count(&mut self, total: usize) -> bool {
         let more = total.saturating_sub(self.counted);
         let has_room = total <= SMALL_START_BYTES || self.requests.used() + more < self.requests.size() / 8;
@@ -99,7 +101,7 @@ impl Upload {
         fits
     }
 
-    /// Counts the first `total` bytes.
+    /// Reserves memory for the first `total` bytes. A large body may wait for it.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -122,7 +124,7 @@ impl Upload {
     }
 }
 
-/// One limit stands for all kinds.
+/// Uses a single limit for every `LimitKind`.
 #[cfg(test)]
 impl BodyLimits for Limit {
     fn of(&self, _: LimitKind) -> &Limit {

@@ -1,4 +1,4 @@
-//! Response bodies whose memory counts as in use until they are sent.
+//! Response bodies that count against the node's memory limit until they have been sent.
 
 use std::sync::Arc;
 
@@ -10,13 +10,12 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use tidegate_cluster::{Error, Gateway, Permit};
 
-/// The largest body that needs no permit. The limit on connections bounds those.
+/// The largest body that needs no memory permit. The connection limit bounds the total size of such bodies.
 const UNCOUNTED_BYTES_MAX: u64 = 64 << 10;
-/// The same for HTTP/2, where one connection has hundreds of responses under way.
+/// The largest body that needs no permit on HTTP/2, where one connection can have hundreds of responses in flight.
 const UNCOUNTED_STREAM_BYTES_MAX: u64 = 1 << 10;
 
-/// The permit of a response's body, among the response's extensions: a middleware that replaces the body needs it for
-/// the new one.
+/// A response extension with the body's memory permit, so that middleware can move the permit to a replacement body.
 #[derive(Debug, Clone)]
 struct BodyPermit(Arc<Permit>);
 
@@ -31,12 +30,12 @@ impl<B: AsRef<[u8]>> AsRef<[u8]> for CountedBytes<B> {
     }
 }
 
-/// Bytes that keep `permit` until the last clone is dropped.
+/// Wraps `bytes` so that their memory reservation, `permit`, is released only when the last clone is dropped.
 pub(crate) fn counted(bytes: impl AsRef<[u8]> + Send + 'static, permit: Arc<Permit>) -> Bytes {
     Bytes::from_owner(CountedBytes { bytes, _permit: permit })
 }
 
-/// A response with status 200 whose body keeps `permit` until it is sent.
+/// Builds a 200 response whose memory reservation, `permit`, is held until the body is sent.
 pub fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, permit: Permit) -> Response {
     let permit = Arc::new(permit);
     let mut response = Response::new(Body::from(counted(bytes, Arc::clone(&permit))));
@@ -45,8 +44,9 @@ pub fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, pe
     response
 }
 
-/// Counts a large body in memory, unless its handler has done that. If it does not fit, and the request may have had
-/// an effect, it counts as the body of a request. The caller's next requests then get less memory.
+/// Reserves memory for a large response body, unless the handler already has. If the response memory is full but the
+/// client must learn the request's outcome (`is_refusable` is false), the body is charged to the caller's limit for
+/// request bodies instead.
 ///
 /// # Errors
 /// [`Error::Overloaded`] if it does not fit and `is_refusable`.
@@ -63,7 +63,7 @@ pub(crate) async fn count(
     }
 
     let collected = std::mem::take(response.body_mut()).collect().await;
-    let bytes = collected.map_err(|error| Error::Internal(format!("a response was not made: {error}")))?.to_bytes();
+    let bytes = collected.map_err(|error| Error::Internal(format!("cannot build a response: {error}")))?.to_bytes();
     let permit = Arc::new(match caller.response_memory().admit(bytes.len()) {
         Err(_) if !is_refusable => caller.request_memory().overdraw(bytes.len()),
         admitted => admitted?,
@@ -73,7 +73,7 @@ pub(crate) async fn count(
     Ok(())
 }
 
-/// A new body for the response with these extensions. It keeps the permit of the old one.
+/// Builds a replacement response body that takes over the old body's memory reservation from `extensions`.
 pub(crate) fn replacement(extensions: &Extensions, bytes: Vec<u8>) -> Body {
     match extensions.get::<BodyPermit>() {
         Some(BodyPermit(permit)) => Body::from(counted(bytes, Arc::clone(permit))),

@@ -1,4 +1,4 @@
-//! The head of a live stream, and the response to a client of server-sent events that should connect again.
+//! The response headers of live streams, and the response that makes a server-sent events client reconnect.
 
 use axum::extract::Request;
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, VARY};
@@ -8,10 +8,10 @@ use axum::response::{IntoResponse, Response};
 use crate::error::ApiError;
 use crate::headers::EVENT_STREAM;
 
-/// How long a client waits before it connects again, at least.
+/// The minimum time that a client waits before reconnecting.
 pub(crate) const RETRY_MS: u64 = 1_000;
 
-/// The headers of server-sent events, or of lines of JSON.
+/// The response headers for server-sent events or NDJSON.
 pub(crate) fn head(is_event: bool) -> [(HeaderName, &'static str); 4] {
     [
         (CONTENT_TYPE, if is_event { EVENT_STREAM } else { "application/x-ndjson" }),
@@ -28,8 +28,9 @@ pub(crate) fn is_from_event_source(request: &Request, template: Option<&str>) ->
     template == Some("/v1/topics/{topic}/stream") && request.method() == Method::GET && accepts_events()
 }
 
-/// What such a client gets in place of a retryable error. After any status but 200, an `EventSource` never connects
-/// again (HTML Standard, "Server-sent events"). The comment names the error for people.
+/// The response that a server-sent events client gets instead of a retryable error. Its status is 200, because an
+/// `EventSource` never reconnects after any other (HTML Standard, "Server-sent events"). A comment line names the error
+/// for human readers.
 pub(crate) fn reconnect_later(error: &ApiError) -> Response {
     let wait_ms = error.extras().get("retry_after_ms").and_then(serde_json::Value::as_u64).unwrap_or(0).max(RETRY_MS);
     (head(true), format!("retry: {wait_ms}\n: {}\n\n", error.code().as_str())).into_response()

@@ -1,4 +1,4 @@
-//! Responses of JSON. Each ends with a line break, so that a shell's prompt begins on a new line.
+//! Writes JSON responses. Each ends with a line break, so that a shell prompt starts on a new line.
 
 use axum::body::Body;
 use axum::http::HeaderValue;
@@ -20,7 +20,7 @@ impl<T: Serialize> IntoResponse for JsonBody<T> {
                 json.push(b'\n');
                 ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], Body::from(json)).into_response()
             }
-            Err(error) => ApiError::fault(ErrorCode::Internal, format_args!("an answer could not be written: {error}"))
+            Err(error) => ApiError::fault(ErrorCode::Internal, format_args!("cannot serialize the response: {error}"))
                 .into_response(),
         }
     }

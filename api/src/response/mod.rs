@@ -1,4 +1,4 @@
-//! Writing responses: JSON, bytes that count as memory in use until they are sent, and stored batches.
+//! Writes responses: JSON, bodies that count against the memory limit until they are sent, and stored batches.
 
 pub mod counted_body;
 pub(crate) mod event_stream;

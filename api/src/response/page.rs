@@ -1,4 +1,4 @@
-//! Records of several partitions in one response.
+//! Builds a JSON response with records from several partitions.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
@@ -12,8 +12,8 @@ use crate::error::ApiError;
 use crate::records::write_page::{PageLimits, PageSpace, PageWriter};
 use crate::request::IgnoredFields;
 
-/// Writes `{"records":[…],` and the fields of an `E`, which must have one. `end` gets the offset at which each
-/// partition goes on. If the page is full, that is its start in the last ones.
+/// Builds a JSON response with records from several partitions. `end` receives each partition's next offset, and
+/// returns the fields (at least one) that follow `records`. Partitions that did not fit keep their start offset.
 ///
 /// # Errors
 /// As [`PageWriter::write_partition`], if no partition has records.
@@ -37,7 +37,7 @@ pub(crate) async fn respond<E: Serialize>(
         for fetched in fetched {
             let mut next_offset = fetched.start;
             if fetched.batches.is_empty() {
-                // The read may have passed markers and aborted records.
+                // The read may have skipped transaction markers and aborted records.
                 next_offset = fetched.next_offset;
             } else if space == PageSpace::Left {
                 let before = writer.records();
@@ -45,7 +45,7 @@ pub(crate) async fn respond<E: Serialize>(
                 match writer.write_partition(Some(&fetched.partition.topic), &fetched, encoding, own.response_memory())
                 {
                     Ok(written) => (next_offset, space) = written,
-                    // Other partitions can have records.
+                    // Continue, because other partitions may still have records.
                     Err(error) => _ = failure.get_or_insert(error.with("topic", fetched.partition.topic.as_str())),
                 }
                 let records = writer.records() - before;
@@ -62,7 +62,7 @@ pub(crate) async fn respond<E: Serialize>(
         }
         let (mut out, permit) = writer.finish(read.iter().all(|(fetched, next)| fetched.is_caught_up(*next)));
         let end = serde_json::to_vec(&end(&read))
-            .map_err(|error| Error::Internal(format!("an answer could not be written: {error}")))?;
+            .map_err(|error| Error::Internal(format!("cannot serialize the response: {error}")))?;
         out.push(b',');
         out.extend_from_slice(end.strip_prefix(b"{").unwrap_or(&end));
         out.push(b'\n');

@@ -1,4 +1,4 @@
-//! The answer to a poll with stored batches in place of records as JSON.
+//! The binary response to a group poll, which contains stored batches instead of JSON records.
 //!
 //! ```text
 //!   length of the object (4 bytes, big-endian) │ JSON object │ the batches of each entry of its `batches`, in order
@@ -20,7 +20,8 @@ use super::counted_body;
 use crate::error::ApiError;
 use crate::headers::POLLED_BATCHES;
 
-/// Whether the client prefers this form. Generated clients list all types that they know, so only the first one counts.
+/// Whether a polling client prefers raw record batches to JSON. Only the first type in `Accept` counts, because
+/// generated clients list every type that they know.
 #[derive(Debug)]
 pub(crate) struct PrefersBatches(pub(crate) bool);
 
@@ -33,25 +34,25 @@ impl<S: Sync> FromRequestParts<S> for PrefersBatches {
     }
 }
 
-/// The first batches of a partition's read.
+/// The batches of one partition that go into the response.
 #[derive(Debug)]
 pub(crate) struct TakenBatches<'f> {
     pub(crate) fetched: &'f Fetched,
-    /// The offset at which the partition goes on.
+    /// The next offset to read in the partition.
     pub(crate) next_offset: Offset,
     batches: Bytes,
     records: u64,
 }
 
-/// The entry of a partition in the object.
+/// A partition's entry in the response's JSON object.
 #[derive(Serialize)]
 struct PartitionBatches<'f> {
     topic: &'f str,
     partition: u32,
-    /// The first batch may begin before this offset.
+    /// The first offset that the client should process. The first batch may also contain earlier records.
     from_offset: u64,
     bytes: usize,
-    /// The topic's `value.encoding`.
+    /// The topic's `value.encoding`: how to interpret values stored without an encoding, such as JSON or text.
     value_encoding: &'static str,
 }
 
@@ -62,8 +63,8 @@ struct Object<'f, E> {
     end: E,
 }
 
-/// Takes whole batches with at most `max_records` records. `None` if that gives no record, if the first batch of a
-/// partition is too large for any such answer, or if a batch cannot be parsed.
+/// Selects whole batches with at most `max_records` records in total. Returns `None` if that selects no record, if a
+/// partition's first batch alone exceeds the limit, or if a batch cannot be parsed.
 pub(crate) fn take(fetched: &[Fetched], max_records: u64) -> Option<Vec<TakenBatches<'_>>> {
     let mut left = max_records;
     let mut all = Vec::with_capacity(fetched.len());
@@ -85,7 +86,7 @@ pub(crate) fn take(fetched: &[Fetched], max_records: u64) -> Option<Vec<TakenBat
             next_offset = next_offset.max(header.last_offset().next());
         }
         if bytes == fetched.batches.len() {
-            // The read may have passed markers and aborted records.
+            // The read may have skipped transaction markers and aborted records.
             next_offset = next_offset.max(fetched.next_offset);
         }
 
@@ -95,7 +96,7 @@ pub(crate) fn take(fetched: &[Fetched], max_records: u64) -> Option<Vec<TakenBat
     (left < max_records).then_some(all)
 }
 
-/// Writes the answer. The object has `batches`, and the fields of `end`.
+/// Writes the response. Its JSON object contains `batches` and the fields of `end`.
 ///
 /// # Errors
 /// 503 `overloaded`.
@@ -114,7 +115,7 @@ pub(crate) fn respond(
         value_encoding: image.value_encoding(&fetched.partition.topic).as_config(),
     });
     let object = serde_json::to_vec(&Object { batches: entries.collect(), end })
-        .map_err(|error| Error::Internal(format!("an answer could not be written: {error}")))?;
+        .map_err(|error| Error::Internal(format!("cannot serialize the response: {error}")))?;
     let length = u32::try_from(object.len()).unwrap_or(u32::MAX).to_be_bytes();
 
     let bytes = length.len() + object.len() + sent().map(|taken| taken.batches.len()).sum::<usize>();

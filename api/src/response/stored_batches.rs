@@ -1,9 +1,9 @@
-//! Responses of stored batches. The connection sends them with `sendfile` if it can; otherwise the body reads the
+//! Responses that consist of stored batches. They are sent with `sendfile` where possible, and otherwise read from the
 //! files.
 //!
-//! The body reads 256 KiB at a time, on threads that may wait for the disk. So it works over HTTP/2 and behind any
-//! middleware. A [connection](crate::connection) that can send files takes the ranges instead ([`take_ranges`]), unless
-//! a middleware has changed the response, or aborted batches have left many small ranges.
+//! The fallback body reads 256 KiB at a time on blocking threads, which works over HTTP/2 and behind any middleware. A
+//! [connection](crate::connection) that supports `sendfile` takes the file ranges instead ([`take_ranges`]), unless
+//! middleware has changed the response or skipping aborted batches has left many small ranges.
 
 use std::io;
 use std::pin::Pin;
@@ -25,11 +25,10 @@ use super::counted_body::counted;
 
 /// Bytes that are read at a time.
 const READ_BYTES: u64 = 256 << 10;
-/// Reads of one response that may be in memory: one under way, one done, and two that the connection has taken and not
-/// written.
+/// How many file read buffers one response can hold: one being filled, one ready, and two waiting to be sent.
 const READS_MAX: u64 = 4;
 
-/// The ranges that a response's body reads, among the response's extensions.
+/// A response extension with the body's file ranges, so that the connection can send them with `sendfile` instead.
 #[derive(Debug, Clone)]
 struct UnreadBody {
     ranges: FileRanges,
@@ -37,7 +36,7 @@ struct UnreadBody {
     is_used: Arc<AtomicBool>,
 }
 
-/// A response with status 200 and these batches. The memory that reading takes is admitted here.
+/// A 200 response with these batches. The memory for reading them is reserved here.
 ///
 /// # Errors
 /// [`Error::Overloaded`].
@@ -53,14 +52,14 @@ pub(crate) fn response(headers: HeaderMap, ranges: FileRanges, in_flight: &Limit
     Ok(response)
 }
 
-/// The ranges of a response that was made here, if the response is exactly these bytes: no middleware has read,
-/// replaced or encoded the body, or changed its length.
+/// Takes the file ranges from a response built by this module, provided that no middleware has read, replaced or
+/// encoded the body, or changed its length.
 pub(crate) fn take_ranges(response: &mut Response<Body>) -> Option<FileRanges> {
     let UnreadBody { ranges, is_used } = response.extensions_mut().remove::<UnreadBody>()?;
     (!is_used.load(Ordering::Acquire) && is_plain(response, ranges.bytes())).then_some(ranges)
 }
 
-/// Whether a response is `bytes` bytes without any encoding.
+/// Whether the response body is still exactly `bytes` long, and has no encoding such as compression.
 fn is_plain(response: &Response<Body>, bytes: u64) -> bool {
     let headers = response.headers();
     let is_length = |value: &HeaderValue| value.to_str().ok().and_then(|text| text.parse().ok()) == Some(bytes);
@@ -154,7 +153,7 @@ mod tests {
         response
     }
 
-    /// The ranges replace the body only if no middleware has changed the response.
+    /// `sendfile` is used only if no middleware has changed the response.
     #[tokio::test]
     async fn changed_responses_keep_their_body() {
         assert!(take_ranges(&mut sendable()).is_some());

@@ -1,7 +1,7 @@
-//! Members of consumer groups: joining, polling, heartbeats, leaving.
+//! Routes for consumer group members: join, poll, heartbeat and leave.
 //!
-//! The cursor in each answer has the member's positions. The next call returns it. A call that is repeated with the
-//! same cursor, because its answer was lost, gets the same records.
+//! Each response has a cursor that encodes the member's positions, and the client sends it back in its next request. If
+//! a response is lost, a retry with the same cursor returns the same records.
 
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -31,7 +31,8 @@ use crate::schemas::groups::{
 };
 use crate::state::ApiState;
 
-/// How long a poll and a heartbeat wait, unless the request says. Most proxies end requests after 30 seconds or more.
+/// The default `max_wait_ms` of a group member's long poll or heartbeat. Most proxies time out requests after 30
+/// seconds or more.
 const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -44,24 +45,23 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 with_filter_fields! {
     schema;
-    /// The request for new records.
+    /// A group member's request for its next records.
     #[derive(Debug, Deserialize, ToSchema)]
     #[schema(example = json!({"cursor": "AQEAAA", "max_records": 500, "max_wait_ms": 25000}))]
     struct PollGroup {
-        /// The cursor of the member's last answer.
+        /// The cursor from the member's last response.
         cursor: String,
-        /// Whether all records before the cursor are processed: the group then commits their offsets.
+        /// Whether all records before the cursor have been processed. If so, the group commits their offsets.
         #[schema(nullable = false, default = true)]
         ack: Option<bool>,
-        /// Whether the member sends heartbeats while it processes the records. If it dies then, others get its
-        /// partitions after `session_timeout_ms`, and not only after `max_poll_interval_ms`.
+        /// Whether the member sends heartbeats while it processes the records. If such a member dies, its partitions
+        /// are reassigned after `session_timeout_ms` instead of `max_poll_interval_ms`.
         #[schema(nullable = false, default = false)]
         sends_heartbeats: Option<bool>,
-        /// Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move
-        /// back.
+        /// Offsets to read from, overriding the positions in the cursor. The committed offset does not move back.
         #[schema(nullable = false, max_items = 10_000)]
         seek: Option<Vec<SeekPosition>>,
-        /// Partitions of which this poll returns no records.
+        /// Partitions from which this poll returns no records.
         #[schema(nullable = false, max_items = 10_000)]
         paused: Option<Vec<PausedPartition>>,
         /// Maximum number of records.
@@ -70,24 +70,23 @@ with_filter_fields! {
         /// Maximum size of the records in the response, in bytes. The first record is returned even if it is larger.
         #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
         max_bytes: Option<usize>,
-        /// Maximum time to wait for records, in ms. The member counts as alive for this time and its session
-        /// timeout.
+        /// Maximum time to wait for records, in ms. The member counts as alive for this time plus its session timeout.
         #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
         max_wait_ms: Option<u64>,
-        /// The shape of the values, as in `fetchRecords`.
+        /// How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`.
         #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
         encoding: Option<ValueShape>,
         ..FilterFields,
     }
 }
 
-/// A sign of life.
+/// A heartbeat from a group member.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"cursor": "AQEAAA", "max_wait_ms": 25000}))]
 struct Heartbeat {
-    /// The cursor of the member's last answer.
+    /// The cursor from the member's last response.
     cursor: String,
-    /// Whether all records before the cursor are processed: the group then commits their offsets.
+    /// Whether all records before the cursor have been processed. If so, the group commits their offsets.
     #[schema(nullable = false, default = false)]
     ack: Option<bool>,
     /// Maximum time to wait for a change of the member's partitions, in ms.
@@ -95,18 +94,18 @@ struct Heartbeat {
     max_wait_ms: Option<u64>,
 }
 
-/// The end of a membership.
+/// A request to leave a group.
 #[derive(Debug, Default, Deserialize, IntoParams, ToSchema)]
 #[into_params(parameter_in = Query)]
 #[schema(example = json!({"cursor": "AQEAAA"}))]
 struct LeaveGroup {
-    /// The cursor of the member's last answer, if all records before it are processed: the group then commits their
-    /// offsets.
+    /// The cursor from the member's last response. Send it only if all records before it have been processed, because
+    /// the group commits their offsets.
     #[param(nullable = false)]
     #[schema(nullable = false)]
     cursor: Option<String>,
-    /// Whether to keep the member's partitions for its session timeout, because it will come back under its name or
-    /// with its `instance_id`.
+    /// Whether the member keeps its partitions until its session times out. Use this if it will rejoin with the same
+    /// name or `instance_id`.
     #[param(nullable = false, default = false)]
     #[schema(nullable = false, default = false)]
     keep_partitions: Option<bool>,
@@ -114,13 +113,13 @@ struct LeaveGroup {
 
 /// Join a group
 ///
-/// Adds a member, or replaces it: a client that has lost its cursor joins again with the same name. The client chooses
-/// the member's name, such as a UUID. With `cursor`, the member changes only its subscription and goes on with its
-/// partitions.
+/// Adds a member to the group, or replaces the member with the same name. The client chooses the name, such as a UUID.
+/// A client that has lost its cursor rejoins under the same name. With `cursor`, the member only changes its
+/// subscription and keeps reading its partitions.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/members/{member}", operation_id = "joinGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = JoinGroup, content_type = "application/json"),
-    responses((status = 200, description = "The member, with its first partitions", body = MemberState))
+    responses((status = 200, description = "The member, with its initial assignment", body = MemberState))
 )]
 async fn join_group(
     state: ApiState,
@@ -140,17 +139,17 @@ async fn join_group(
 
 /// Poll a group
 ///
-/// Returns the next records of the member's partitions, and commits the offsets of the records before them. Waits until
-/// there are records. If the response is lost, repeat the request: it returns the same records.
+/// Commits the offsets up to the cursor, and returns the next records from the member's partitions, waiting for records
+/// if there are none. If the response is lost, retry the request; it returns the same records.
 ///
-/// When the member's partitions change, a poll returns at once, possibly without records. Continue with the new cursor.
-/// The group also passes the records that a filter leaves out.
+/// When the member's assignment changes, the poll returns immediately, possibly without records. Continue with the new
+/// cursor. The group skips the records that a filter hides and commits past them.
 ///
-/// If `Accept` begins with `application/vnd.tidegate.polled-batches`, the response may have that type. It consists of
-/// a length (4 bytes, big-endian), a JSON object of this length, and stored batches. In place of `records`, the object
-/// has `batches`: for each partition its `topic`, `partition`, `from_offset`, `value_encoding`, and the `bytes` of its
-/// batches. `max_bytes` counts the batches as they are stored. A poll with a filter, with `encoding` or without records
-/// gets JSON, and so does one whose next batch has more than `max_records`.
+/// If `Accept` starts with `application/vnd.tidegate.polled-batches`, the response may have that type. It consists of a
+/// length (4 bytes, big-endian), a JSON object of that length, and stored batches. Instead of `records`, the object has
+/// `batches`, which gives each partition's `topic`, `partition`, `from_offset`, `value_encoding`, and the size of its
+/// batches in `bytes`. `max_bytes` applies to the stored size. The response is still JSON if the poll has a filter or
+/// `encoding`, if there are no records, or if the next batch has more than `max_records` records.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/poll", operation_id = "pollGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = PollGroup, content_type = "application/json"),
@@ -169,7 +168,7 @@ async fn poll_group(
     let cursor = path.read_cursor(&poll.cursor)?;
     let (member, fetched) = gateway.poll_group(&path.group, &path.member, &cursor, &poll.what(limits)?).await?;
 
-    // The filter includes that of the caller's token.
+    // `filter` also includes the filter in the caller's token.
     let is_unchanged = page_limits.filter.is_none() && poll.encoding.is_none();
     if prefers_batches
         && is_unchanged
@@ -188,8 +187,9 @@ async fn poll_group(
 
 /// Send a heartbeat
 ///
-/// Shows that the member is alive while it processes records, and returns its partitions. With `max_wait_ms`, waits
-/// until they change. A client that sends heartbeats has to go on with them: from then on its session timeout counts.
+/// Keeps the member alive while it processes records, and returns its assignment. With `max_wait_ms`, the request waits
+/// for the assignment to change. Once a client has sent a heartbeat, its session timeout applies, so it must keep
+/// sending them.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/heartbeat", operation_id = "heartbeat", tag = "groups", params(GroupMemberPath),
     request_body(content = Heartbeat, content_type = "application/json"),
@@ -210,11 +210,11 @@ async fn heartbeat(
 
 /// Leave a group
 ///
-/// Other members get the partitions at once, or with `keep_partitions` after the session timeout, if the member does
-/// not come back.
+/// The member's partitions are reassigned immediately. With `keep_partitions`, they are reassigned only if the member
+/// does not rejoin within its session timeout.
 #[utoipa::path(
     delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leaveGroup", tag = "groups", params(GroupMemberPath, LeaveGroup),
-    responses((status = 204, description = "The group has no such member any more"))
+    responses((status = 204, description = "The member has left the group"))
 )]
 async fn leave_group(
     state: ApiState,
@@ -231,7 +231,7 @@ async fn leave_group(
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/leave", operation_id = "leaveGroupByPost", tag = "groups", params(GroupMemberPath),
     request_body(content = LeaveGroup, content_type = "application/json"),
-    responses((status = 204, description = "The group has no such member any more"))
+    responses((status = 204, description = "The member has left the group"))
 )]
 async fn leave_group_by_post(
     state: ApiState,
@@ -311,7 +311,8 @@ struct PollEnd {
 }
 
 impl PollEnd {
-    /// Moves the member to the offset at which each partition goes on.
+    /// Advances the group member's positions past the records in this poll response, and builds the response's cursor
+    /// and membership fields.
     fn after<'f>(
         read: impl Iterator<Item = (&'f Fetched, Offset)>,
         mut member: GroupMember,

@@ -1,4 +1,4 @@
-//! Liveness and readiness of the node. They are available while the node starts and stops.
+//! The liveness and readiness routes, which also respond while the node is starting or stopping.
 
 use axum::Router;
 use axum::extract::RawQuery;
@@ -25,8 +25,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_liveness)).routes(routes!(get_readiness))
 }
 
-/// What load balancers ask for if nothing is configured: `GET /`, and `OPTIONS` on any of these paths. The document
-/// does not have these routes.
+/// Routes for the default health checks of load balancers: `GET /`, and `OPTIONS` on the health paths. They are not in
+/// the OpenAPI document.
 pub(crate) fn defaults_of_load_balancers() -> Router<ApiState> {
     Router::new()
         .route("/", get(get_root).options(ask_readiness))
@@ -34,8 +34,8 @@ pub(crate) fn defaults_of_load_balancers() -> Router<ApiState> {
         .route("/readyz", options(ask_readiness))
 }
 
-/// A page with links to the console and the documentation. It is no redirect, because many load balancers accept only
-/// status 200.
+/// A page with links to the console and the documentation. It is not a redirect, because many load balancers accept
+/// only status 200.
 async fn get_root(state: ApiState) -> Result<impl IntoResponse, ApiError> {
     const PAGE: &str = "<!DOCTYPE html>\n<title>Tidegate</title>\n<p>The node is ready. <a href=\"console/\">Its console</a>, <a href=\"docs/\">its API</a></p>\n";
     ready_cluster(&state, false)?;
@@ -54,7 +54,7 @@ pub(crate) async fn ask_readiness(state: ApiState) -> Result<impl IntoResponse, 
     Ok([(ALLOW, METHODS), (CACHE_CONTROL, NO_STORE)])
 }
 
-/// The cluster, if the node accepts requests.
+/// Returns the cluster's description if the node is ready, and otherwise the failed check.
 fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescription, ApiError> {
     let gateway = state.node().map_err(|error| {
         let check = if error.code() == ErrorCode::Starting { "started" } else { "not-draining" };
@@ -68,7 +68,7 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
 
     let (check, detail) = match readiness.lagging_replicas {
         _ if cluster.controller.is_none() && must_be_in_sync => {
-            ("metadata-leader", "the metadata has no leader just now".to_owned())
+            ("metadata-leader", "the metadata quorum currently has no leader".to_owned())
         }
         lagging @ 1.. if must_be_in_sync => {
             ("in-sync", format!("replicas of this node that are not in sync: {lagging}"))
@@ -82,7 +82,7 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"status": "ready"}))]
 struct HealthReport {
-    /// `alive` or `ready`.
+    /// The node's status: `alive` from `/livez`, or `ready` from `/readyz`.
     status: &'static str,
     /// Faults of partitions and the disk. Present only with `verbose`.
     #[schema(nullable = false)]
@@ -103,9 +103,9 @@ async fn get_liveness() -> impl IntoResponse {
 
 /// Check that the node accepts requests
 ///
-/// The status is 503 while the node starts or stops, and while the voters do not confirm it: it is fenced, or cut off
-/// from their majority. `checks` names the failed check. Faults, such as an offline partition or a full disk, do not
-/// cause a 503, because the node still serves all other requests. `verbose` lists the faults.
+/// Returns 503 while the node is starting or stopping, and while it has no valid node lease because it is fenced or
+/// cannot reach a majority of the voters. `checks` names the failed check. Faults such as an offline partition or a
+/// full disk do not cause a 503, because the node still serves all other requests. Use `verbose` to list the faults.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "getReadiness", tag = "health", params(ReadinessQuery),
     responses(
@@ -116,7 +116,7 @@ async fn get_readiness(state: ApiState, RawQuery(query): RawQuery) -> Result<imp
     let query = ReadinessQuery::read(&query.unwrap_or_default());
     let cluster = ready_cluster(&state, query.demands_in_sync())?;
     if query.is_verbose() {
-        // Faults name topics.
+        // Faults reveal topic names, so listing them needs a permission.
         state.gateway()?.authorize(Operation::Describe, Resource::CLUSTER)?;
     }
     let health = query.is_verbose().then(|| Health::from(&cluster.health));

@@ -1,8 +1,8 @@
-//! Passes produces and fetches to their handlers without the router, which takes a fifth of the instructions of a small
-//! request.
+//! A fast path that passes produce and fetch requests to their handlers without the router, which accounts for a fifth
+//! of the instructions of a small request.
 //!
-//! The middleware and the handlers are the same on both ways. A request whose path or query cannot be read takes the
-//! router, so only the extractors make those problems.
+//! Both paths use the same middleware and handlers. A request with an invalid path or query goes through the router, so
+//! those errors are produced only by the extractors.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -26,7 +26,7 @@ use crate::middleware::MiddlewareLayer;
 use crate::request::{PartitionPath, Query, TopicPath, parse_query, path_number};
 use crate::state::ApiState;
 
-/// The shortcut to the routes of [`Route`].
+/// Builds the fast path that passes produce and fetch requests to their handlers without the router.
 pub(crate) fn to_records(state: ApiState, middleware: MiddlewareLayer) -> Shortcut {
     Arc::new(move |request, client| match Route::of(&request) {
         Some(route) => {
@@ -43,7 +43,7 @@ fn respond(result: Result<Response, ApiError>) -> Result<Response, Infallible> {
     Ok(result.unwrap_or_else(IntoResponse::into_response))
 }
 
-/// A handler, and what it takes from the path and the query.
+/// A produce or fetch route that can bypass the router, with its parsed path and query parameters.
 enum Route {
     Raw(TopicPath, ProduceRawQuery),
     Records(TopicPath, ProduceQuery),
@@ -53,7 +53,7 @@ enum Route {
 }
 
 impl Route {
-    /// `None` if the request takes the router.
+    /// Matches a request against the fast-path routes. Returns `None` if it must go through the router.
     fn of(request: &Request) -> Option<Self> {
         if request.version() != Version::HTTP_11 {
             return None;
@@ -123,7 +123,7 @@ mod tests {
         if method == "GET" { &item.get } else { &item.post }.as_ref().unwrap().operation_id.clone()
     }
 
-    /// Each shortcut names the route of its handler.
+    /// Each fast-path route reports the same path template as its handler's regular route.
     #[test]
     fn shortcuts_have_their_routes() {
         assert_eq!(operation("POST", "/v1/topics/t/raw?partition=1").unwrap(), "produceRaw");

@@ -1,4 +1,4 @@
-//! Writing and ending transactions, and claiming their names.
+//! The routes that write, commit and abort transactions, and claim transactional ids.
 
 use axum::Extension;
 use axum::body::Body;
@@ -41,14 +41,14 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Execute a transaction
 ///
-/// Commits records for several topics, the offsets of a group and the receipts of a queue together, or nothing. After
-/// 4xx and 503, the request commits nothing, and the problem's `pointer` names the part that is wrong. After 504
-/// the outcome is unknown.
+/// Atomically commits records for several topics, a group's offsets, and acknowledgements of queue records. After a 4xx
+/// or 503 response the request has committed nothing, and the problem's `pointer` identifies the part at fault. After a
+/// 504 the outcome is unknown. Using a `group` or a `queue` requires `read` on it and on its topics.
 ///
-/// A request with an `Idempotency-Key` can be repeated: it gets the first answer, whatever its conditions say now. A
-/// member whose cursor advances needs no key, because its repeated request gets 409 `offset-changed`. If the cursor
-/// does not advance, records need a key or a condition. A `group` or a `queue` needs `read` on it and on its
-/// topics.
+/// A request with an `Idempotency-Key` is safe to retry: the retry returns the original response, even if its
+/// conditions no longer hold. A group member that advances its cursor needs no idempotency key, because a duplicate is
+/// rejected with 409 `offset-changed`. If the cursor does not advance, a request with records needs an idempotency key
+/// or an `expected_offset`.
 #[utoipa::path(
     post, path = "/v1/transactions/execute", operation_id = "executeTransaction", tag = "transactions",
     params(KeyHeader), request_body(content = ExecuteTransaction, content_type = "application/json"),
@@ -68,8 +68,9 @@ async fn execute_transaction(state: ApiState, _: Query<NoParameters>, request: R
 
 /// Begin a long transaction
 ///
-/// Only the same user can write its steps and commit it, through any node. Readers of a partition wait at the first
-/// record of an open transaction, so keep it short. A change of its coordinator aborts it.
+/// Opens a transaction that spans several requests. Only the same user can write its steps and commit it, through any
+/// node. Keep it short, because readers of a partition wait at the first record of an open transaction. The transaction
+/// is aborted if its coordinator changes.
 #[utoipa::path(
     post, path = "/v1/transactions", operation_id = "beginTransaction", tag = "transactions",
     request_body(content = BeginTransaction, content_type = "application/json"),
@@ -86,15 +87,15 @@ async fn begin_transaction(
     let (begin, ignored) = parse_json_as(if body.is_empty() { b"{}" } else { &body }, Handling::of(&headers))?;
 
     let begun = state.gateway()?.begin_transaction(read_options(&begin)?).await?;
-    let answer = TransactionBegun { transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
-    Ok((StatusCode::CREATED, ignored, JsonBody(answer)).into_response())
+    let response = TransactionBegun { transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
+    Ok((StatusCode::CREATED, ignored, JsonBody(response)).into_response())
 }
 
 /// Write a step of a transaction
 ///
-/// Steps are written in the order of their numbers. The last one can be repeated unchanged; any other number gets 409
-/// `sequence-gap`. A step that is refused before its first append leaves the transaction open. Any later failure, such
-/// as a condition that does not hold, aborts it.
+/// Steps must be written in numerical order. The latest step can be retried unchanged; any other out-of-order number
+/// returns 409 `sequence-gap`. If a step is rejected before its first append, the transaction stays open. Any later
+/// failure, such as a failed condition, aborts the transaction.
 #[utoipa::path(
     put, path = "/v1/transactions/{transaction_id}/steps/{step}", operation_id = "writeTransactionStep",
     tag = "transactions", params(TransactionPath, StepPath),
@@ -115,8 +116,8 @@ async fn write_step(
 
 /// Commit a transaction
 ///
-/// The request can be repeated for ten minutes; after 504 that is the way to learn the outcome. An aborted transaction
-/// gets 409 `transaction-aborted` with its `reason`.
+/// The request can be retried for ten minutes. After a 504, retry it to learn the outcome. If the transaction was
+/// aborted, the response is 409 `transaction-aborted` with the `reason`.
 #[utoipa::path(
     post, path = "/v1/transactions/{transaction_id}/commit", operation_id = "commitTransaction", tag = "transactions",
     params(TransactionPath), request_body(content = CommitTransaction, content_type = "application/json"),
@@ -134,8 +135,8 @@ async fn commit_transaction(
 
 /// Abort a transaction
 ///
-/// The request can be repeated. A committed transaction gets 409 `transaction-committed`. Aborting the transaction of
-/// another user needs `alter` on the cluster, and is audited.
+/// The request is safe to retry. If the transaction has committed, the response is 409 `transaction-committed`.
+/// Aborting another user's transaction requires `alter` on the cluster, and is audited.
 #[utoipa::path(
     post, path = "/v1/transactions/{transaction_id}/abort", operation_id = "abortTransaction", tag = "transactions",
     params(TransactionPath),
@@ -151,29 +152,29 @@ async fn abort_transaction(
 
     let unaudited = (!is_audited_abort(gateway, reason)).then_some(Extension(NothingChanged));
     let transaction_id = path.transaction_id.to_string();
-    let answer = TransactionAborted { transaction_id, state: "aborted", reason: reason.as_str() };
-    Ok((unaudited, JsonBody(answer)).into_response())
+    let response = TransactionAborted { transaction_id, state: "aborted", reason: reason.as_str() };
+    Ok((unaudited, JsonBody(response)).into_response())
 }
 
-/// The new holder of a name. `beginTransaction` and `executeTransaction` take both fields.
+/// A claimed transactional id. Pass both fields to `beginTransaction` or `executeTransaction`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"transactional_id": "billing-1", "epoch": 7}))]
 struct TransactionalIdClaimed {
-    /// The name.
+    /// The transactional id.
     transactional_id: String,
-    /// The holder's epoch. It is above all earlier ones.
+    /// The caller's epoch, which is higher than all earlier epochs of this transactional id.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     epoch: i64,
 }
 
 /// Claim a transactional id
 ///
-/// Makes the caller the holder of a name. The open transaction of the name is aborted, and earlier holders get 409
-/// `producer-fenced`. A producer claims its name once, when it starts.
+/// Makes the caller the holder of a transactional id. Any open transaction with this id is aborted, and earlier holders
+/// get 409 `producer-fenced`. A producer claims its id once, at startup.
 #[utoipa::path(
     post, path = "/v1/transactional-ids/{transactional_id}", operation_id = "claimTransactionalId",
     tag = "transactions", params(TransactionalIdPath),
-    responses((status = 200, description = "The caller holds the name", body = TransactionalIdClaimed))
+    responses((status = 200, description = "The caller holds the transactional id", body = TransactionalIdClaimed))
 )]
 async fn claim_transactional_id(
     state: ApiState,
@@ -184,16 +185,16 @@ async fn claim_transactional_id(
     Ok(JsonBody(TransactionalIdClaimed { transactional_id: path.transactional_id.to_string(), epoch }))
 }
 
-/// A body that has a step.
+/// The parsed body of a request that writes to a transaction.
 struct StepBody<R> {
     step: ReadStep,
-    /// The other fields.
+    /// The request's fields other than the data to write, such as the transaction's options.
     rest: R,
     ignored: IgnoredFields,
     _memory: BodyMemory,
 }
 
-/// Reads a body of the type `B`, which `split` divides into the step and the rest.
+/// Parses a transaction request's body as a `B`. `split` separates the data to write from the other fields.
 async fn read_step<B: DeserializeOwned + 'static, R: Send + 'static>(
     state: &ApiState,
     request: Request,

@@ -1,4 +1,4 @@
-//! What workers call: receiving records, and saying what has become of them.
+//! The routes for queue workers, which receive records and acknowledge them.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -43,42 +43,43 @@ with_receive_fields! {
 }
 
 with_ack_fields! {
-    /// What has become of delivered records. The verdicts are taken in the order of these fields.
+    /// Acknowledgements for delivered records. They are applied in the order of these fields.
     #[derive(Debug, Deserialize, ToSchema)]
     #[schema(example = json!({"ack": ["AQAFAGJp3JbXq1xk"]}))]
     struct SettleRecords {}
 }
 
-/// The header that makes a receive safe to repeat.
+/// The `Idempotency-Key` header, which makes a worker's request for queue records safe to retry.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "it is a schema")]
 struct ReceiveKeyHeader {
-    /// A unique value for the request, such as a UUID. A repeated request with the same key gets the same records while
-    /// their lease lasts. Without a key, a lost response costs its records one lease time and one failure.
+    /// A unique value for the request, such as a UUID. A retry with the same key returns the same records while their
+    /// lease lasts. Without a key, the records of a lost response are redelivered only after their lease expires, which
+    /// counts as a failure.
     #[param(rename = "Idempotency-Key", required = false, nullable = false, min_length = 1, max_length = 255)]
     key: Option<String>,
 }
 
-/// Records under one lease.
+/// Records that are leased to the worker.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"records": [], "lease_ms": 30000, "results": []}))]
 struct ReceivedRecords {
-    /// The records; none if none was ready in time. Those of a key are in their order.
+    /// The records; empty if none became ready in time. Records with the same key are in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<QueuedRecord>, required = true)]
     records: Vec<()>,
-    /// The length of their lease, in ms.
+    /// The duration of the records' lease, in ms.
     lease_ms: u32,
-    /// One for each receipt of `ack`.
+    /// The result of each acknowledgement that was sent along in the request's `ack` field.
     results: Vec<AckResult>,
 }
 
-/// The results of verdicts.
+/// The results of the acknowledgements.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"results": [{"receipt": "AQAFAGJp3JbXq1xk", "outcome": "ok"}]}))]
 struct SettledRecords {
-    /// One for each verdict, in the order in which they were taken.
+    /// One result for each acknowledgement, in the order in which they were applied.
     results: Vec<AckResult>,
 }
 
@@ -89,10 +90,10 @@ struct ReceiveValueQuery {
     /// Maximum time to wait for a record, in ms.
     #[param(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
     max_wait_ms: Option<u64>,
-    /// The length of the lease in ms, in place of the queue's.
+    /// The lease duration in ms. Overrides the queue's setting.
     #[param(nullable = false, minimum = 100, maximum = 43_200_000)]
     lease_ms: Option<u32>,
-    /// The worker's name, which operators see with its records.
+    /// The worker's name, which is shown to operators with the records that it has leased.
     #[param(nullable = false, max_length = 128)]
     worker: Option<String>,
 }
@@ -101,10 +102,10 @@ struct ReceiveValueQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct AckQuery {
-    /// For `nack`: the time until the next delivery in ms, in place of the queue's backoff.
+    /// For `nack`: the delay before the next delivery, in ms. Overrides the queue's backoff.
     #[param(nullable = false, minimum = 0, maximum = 2_592_000_000_i64)]
     delay_ms: Option<u64>,
-    /// For `nack` and `reject`: the reason.
+    /// For `nack` and `reject`: why the worker could not process the record.
     #[param(nullable = false)]
     error: Option<String>,
     /// For `extend`: the new length of the lease, in ms.
@@ -114,9 +115,9 @@ struct AckQuery {
 
 /// Receive records
 ///
-/// Leases the next ready records, and waits if there are none. No other worker gets a record while its lease lasts. A
-/// record that is not settled in that time has failed, and is delivered again. The lease is durable, and outlasts the
-/// connection and any node. The caller also needs `read` on the queue's topics.
+/// Leases the next ready records, and waits if there are none. No other worker receives a record while its lease lasts.
+/// A record that is not settled before the lease expires counts as failed and is delivered again. Leases are durable:
+/// they survive the loss of the connection or of any node. The caller also needs `read` on the queue's topics.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/receive", operation_id = "receiveRecords", tag = "queues",
     params(QueuePath, ReceiveKeyHeader), request_body(content = ReceiveRecords, content_type = "application/json"),
@@ -152,7 +153,7 @@ async fn receive_records(
     Ok((body.ignored, json_response(json)).into_response())
 }
 
-/// A response with this JSON, which the permit counts.
+/// Builds a JSON response that holds the memory permit until it is sent.
 pub fn json_response((mut json, permit): (Vec<u8>, Permit)) -> Response {
     json.push(b'\n');
     let headers = [(CONTENT_TYPE, HeaderValue::from_static("application/json")), (CACHE_CONTROL, NO_STORE)];
@@ -161,12 +162,13 @@ pub fn json_response((mut json, permit): (Vec<u8>, Permit)) -> Response {
 
 /// Settle records
 ///
-/// Takes verdicts on delivered records. Each has its own result, and each can be repeated. With status 200, their
-/// effects are durable. An `ack` still counts after its lease, unless another worker has got the record.
+/// Applies acknowledgements (`ack`, `nack`, `reject`, `extend`, `release`) to delivered records. Each has its own
+/// result and is safe to retry. Status 200 means that their effects are durable. An `ack` is accepted even after the
+/// lease has expired, unless another worker has received the record.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/settle", operation_id = "settleRecords", tag = "queues", params(QueuePath),
     request_body(content = SettleRecords, content_type = "application/json"),
-    responses((status = 200, description = "The result of each verdict", body = SettledRecords))
+    responses((status = 200, description = "The result of each acknowledgement", body = SettledRecords))
 )]
 async fn settle_records(
     state: ApiState,
@@ -182,15 +184,16 @@ async fn settle_records(
 
 /// Receive one value
 ///
-/// As `receiveRecords` for one record, whose value is the body. The other headers are those of `fetchValue`.
+/// Like `receiveRecords`, but returns a single record with its value as the body. The response also has the same record
+/// headers as `fetchValue`.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/next", operation_id = "receiveValue", tag = "queues",
     params(QueuePath, ReceiveValueQuery, ReceiveKeyHeader),
     responses(
         (status = 200, description = "The value", body = RawBytes, content_type = "application/octet-stream", headers(
-            ("Receipt" = String, description = "What the worker answers with"),
-            ("Delivery" = u32, description = "One more than the record's failures"),
-            ("Record-Id" = String, description = "The same in each delivery of the record"),
+            ("Receipt" = String, description = "The receipt with which to settle the record"),
+            ("Delivery" = u32, description = "The attempt number: the record's failure count plus one"),
+            ("Record-Id" = String, description = "The record's id, which is the same in every delivery"),
             ("Record-Topic" = String, description = "The record's topic"),
             ("Record-Partition" = u32, description = "The record's partition"),
             ("Record-Offset" = i64, description = "The record's offset"),
@@ -217,11 +220,12 @@ async fn receive_value(
 
 /// Settle one record
 ///
-/// As `settleRecords` for one verdict. Each result but `ok` is a problem, except that a repeated `ack` succeeds.
+/// Like `settleRecords`, but for a single acknowledgement. Any outcome other than `ok` is returned as an error, except
+/// that a retried `ack` succeeds.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/receipts/{receipt}/{ack_type}", operation_id = "settleRecord", tag = "queues",
     params(QueuePath, AckPath, AckQuery),
-    responses((status = 204, description = "The verdict is durable"))
+    responses((status = 204, description = "The acknowledgement is durable"))
 )]
 async fn settle_record(
     state: ApiState,
@@ -235,11 +239,11 @@ async fn settle_record(
         "reject" => (AckType::Reject, &["error"]),
         "extend" => (AckType::Extend { lease_ms }, &["lease_ms"]),
         "release" => (AckType::Release, &[]),
-        _ => return Err(ApiError::new(ErrorCode::RouteNotFound, "a verdict is ack, nack, reject, extend or release")),
+        _ => return Err(ApiError::new(ErrorCode::RouteNotFound, "expected ack, nack, reject, extend or release")),
     };
     let given = [("delay_ms", delay_ms.is_some()), ("error", error.is_some()), ("lease_ms", lease_ms.is_some())];
     if let Some((name, _)) = given.into_iter().find(|(name, is_given)| *is_given && !takes.contains(name)) {
-        return Err(ApiError::malformed_parameter(name, "it does not belong to this verdict"));
+        return Err(ApiError::malformed_parameter(name, "does not apply to this acknowledgement type"));
     }
 
     let outcomes = state.gateway()?.settle(&path.queue, vec![RecordAck { receipt, ack_type, error }]).await?;

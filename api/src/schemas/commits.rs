@@ -1,4 +1,4 @@
-//! Offsets to commit, alone or in a transaction.
+//! The JSON type and validation for offset commits, both standalone and within a transaction.
 
 use std::collections::HashSet;
 
@@ -10,12 +10,11 @@ use utoipa::ToSchema;
 use crate::error::ApiError;
 use crate::request::require_range;
 
-/// Offsets that one request changes.
+/// The maximum number of offsets in one request.
 const OFFSETS_MAX: usize = 10_000;
-/// The length of all `metadata` of a request. The offsets of a request are written together, so they have to fit into
-/// one batch.
+/// The maximum total size of `metadata` in a request. All offsets are written together, so they must fit in one batch.
 const ALL_METADATA_BYTES_MAX: usize = 1 << 20;
-/// As Kafka's `offset.metadata.max.bytes`.
+/// The maximum size of one committed offset's metadata, like Kafka's `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4_096;
 
 /// An offset to commit.
@@ -32,14 +31,17 @@ pub struct OffsetItem {
     /// The leader epoch of the last record that was read.
     #[schema(nullable = false, minimum = 0)]
     leader_epoch: Option<i32>,
-    /// Any text, which `getGroup` returns.
+    /// Arbitrary text to store with the committed offset. `getGroup` returns it.
     #[schema(nullable = false, max_length = 4096)]
     metadata: Option<String>,
-    /// The offset that is committed now. If it is another one, nothing is changed: 409 `offset-changed`.
+    /// Makes the commit conditional. If the currently committed offset differs from this value, nothing is changed and
+    /// the response is 409 `offset-changed`.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     expected_next_offset: Option<u64>,
 }
 
+/// Validates the offsets in a commit request.
+///
 /// # Errors
 /// 422 `validation-failed`, with a pointer below `/offsets`.
 pub fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
@@ -47,12 +49,12 @@ pub fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> 
     let commits =
         offsets.into_iter().enumerate().map(|(index, item)| item.into_commit(index)).collect::<Result<Vec<_>, _>>()?;
     if commits.iter().map(|commit| commit.metadata.len()).sum::<usize>() > ALL_METADATA_BYTES_MAX {
-        let detail = format!("the metadata of all offsets has at most {ALL_METADATA_BYTES_MAX} bytes");
+        let detail = format!("the total metadata of all offsets must not exceed {ALL_METADATA_BYTES_MAX} bytes");
         return Err(ApiError::invalid("/offsets", "too-long", detail));
     }
     let mut partitions = HashSet::new();
     if let Some(index) = commits.iter().position(|commit| !partitions.insert(&commit.partition)) {
-        let detail = format!("{} has another offset in this request", commits[index].partition);
+        let detail = format!("{} appears more than once in this request", commits[index].partition);
         return Err(ApiError::invalid(format!("/offsets/{index}"), "duplicate", detail));
     }
     Ok(commits)
@@ -65,14 +67,18 @@ impl OffsetItem {
         };
         let topic = TopicName::new(&self.topic).map_err(|error| invalid("topic", "topic-name", error.to_string()))?;
         let offset = |field: &str, offset: u64| {
-            Offset::new(offset).ok_or_else(|| invalid(field, "out-of-range", "offsets lie below 2^53".to_owned()))
+            Offset::new(offset).ok_or_else(|| invalid(field, "out-of-range", "offsets must be below 2^53".to_owned()))
         };
         let metadata = self.metadata.unwrap_or_default();
         if metadata.len() > METADATA_BYTES_MAX {
-            return Err(invalid("metadata", "too-long", format!("it has at most {METADATA_BYTES_MAX} bytes")));
+            return Err(invalid(
+                "metadata",
+                "too-long",
+                format!("metadata must not exceed {METADATA_BYTES_MAX} bytes"),
+            ));
         }
         if self.leader_epoch.is_some_and(|epoch| epoch < 0) {
-            return Err(invalid("leader_epoch", "out-of-range", "epochs are not negative".to_owned()));
+            return Err(invalid("leader_epoch", "out-of-range", "the leader epoch must not be negative".to_owned()));
         }
         Ok(OffsetCommit {
             partition: TopicPartition { topic, partition: PartitionIndex::new(self.partition) },

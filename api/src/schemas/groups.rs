@@ -1,4 +1,4 @@
-//! Consumer groups as JSON.
+//! The JSON request and response types for consumer group members.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use crate::request::require_range;
 
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const MAX_POLL_INTERVAL_MS: i32 = 300_000;
-/// The range of both time limits.
+/// The allowed range of `session_timeout_ms` and `max_poll_interval_ms`.
 const TIMEOUT_MS_MIN: i32 = 1_000;
 const TIMEOUT_MS_MAX: i32 = 1_800_000;
-/// Topics that a member can name.
+/// The maximum number of topics that a member can list.
 const TOPICS_MAX: usize = 1_000;
 const REGEX_CHARACTERS_MAX: usize = 1_000;
 
-/// What a member subscribes to.
+/// A request to join a consumer group, with the member's subscription and settings.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["orders"], "offset_reset": "earliest"}))]
 pub(crate) struct JoinGroup {
@@ -36,43 +36,44 @@ pub(crate) struct JoinGroup {
     /// (`latest`). Partitions that are added later are read from their beginning.
     #[schema(value_type = Option<String>, nullable = false, default = "latest", pattern = "^(earliest|latest)$")]
     pub(crate) offset_reset: Option<GroupReset>,
-    /// How partitions are distributed. All members of a group have the same.
+    /// How partitions are assigned to members. All members of a group must use the same assignor.
     #[schema(
         value_type = Option<String>, nullable = false, default = "cooperative-sticky",
         pattern = "^(range|roundrobin|sticky|cooperative-sticky|uniform)$"
     )]
     pub(crate) assignor: Option<AssignorName>,
-    /// The rack of the client. The member gets partitions with a replica there, where that costs no balance.
+    /// The client's rack. The member is given partitions with a replica in this rack, as long as the assignment stays
+    /// balanced.
     #[schema(nullable = false, max_length = 255)]
     pub(crate) rack: Option<String>,
-    /// A name that this client keeps when it starts again, such as that of its container. When it joins under another
-    /// member name, it gets the partitions that it had. Two active members cannot have the same one: 409
-    /// `instance-id-in-use`.
+    /// A name that stays the same when the client restarts, such as its container's name (static membership). If the
+    /// client rejoins under a new member name, it gets its previous partitions back. If an active member already has
+    /// this id, the response is 409 `instance-id-in-use`.
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub(crate) instance_id: Option<String>,
-    /// Whether to replace an active member with the same `instance_id`. Its calls get 404 `unknown-member` from then
-    /// on.
+    /// Whether to replace an active member with the same `instance_id`. The replaced member's requests then return 404
+    /// `unknown-member`.
     #[schema(nullable = false, default = false)]
     pub(crate) takeover: Option<bool>,
-    /// A name for the client's program, which descriptions of the group show.
+    /// The name of the client application, which is shown in the group's description.
     #[schema(nullable = false, max_length = 255)]
     pub(crate) client_id: Option<String>,
-    /// How long the member may be silent, in ms. After that, others get its partitions.
+    /// How long the member may go without sending a request, in ms, before its partitions are reassigned.
     #[schema(nullable = false, minimum = 1_000, maximum = 1_800_000, default = 45_000)]
     pub(crate) session_timeout_ms: Option<i32>,
     /// How long the member may process the records of one poll, in ms.
     #[schema(nullable = false, minimum = 1_000, maximum = 1_800_000, default = 300_000)]
     pub(crate) max_poll_interval_ms: Option<i32>,
-    /// A unique value for this request, such as a UUID. A repeated request with it gets the same answer and changes
-    /// nothing. Without it, a repeated request counts as another client, which replaces the member.
+    /// A unique value for this request, such as a UUID. A retry with the same value returns the same response and
+    /// changes nothing. Without it, a retry is treated as a new client that replaces the member.
     #[schema(nullable = false, max_length = 255)]
     pub(crate) join_id: Option<String>,
-    /// The cursor of the member's last answer, to change the subscription of a member that goes on.
+    /// The cursor from the member's last response. Send it to change an existing member's subscription.
     #[schema(nullable = false)]
     pub(crate) cursor: Option<String>,
 }
 
-/// Where a group begins.
+/// Where a group starts in a topic that it has not read before.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum GroupReset {
@@ -86,7 +87,7 @@ pub(crate) enum GroupReset {
 pub(crate) enum AssignorName {
     /// Each member gets a range of each topic.
     Range,
-    /// The members take turns.
+    /// Partitions are assigned to the members in turn.
     RoundRobin,
     /// As few partitions as possible change their member.
     Sticky,
@@ -109,6 +110,8 @@ impl JoinGroup {
         self.takeover.unwrap_or(false)
     }
 
+    /// Validates the join request, and converts it to the member's subscription.
+    ///
     /// # Errors
     /// 422 `validation-failed`.
     pub(crate) fn into_subscription(self) -> Result<GroupSubscription, ApiError> {
@@ -127,7 +130,7 @@ impl JoinGroup {
         short("/client_id", &self.client_id, GROUP_NAME_CHARACTERS_MAX)?;
         short("/instance_id", &self.instance_id, GROUP_NAME_CHARACTERS_MAX)?;
         if self.instance_id.as_ref().is_some_and(String::is_empty) {
-            return Err(ApiError::invalid("/instance_id", "out-of-range", "an instance id has at least one character"));
+            return Err(ApiError::invalid("/instance_id", "out-of-range", "the instance id must not be empty"));
         }
         let session_timeout_ms = self.session_timeout_ms.unwrap_or(SESSION_TIMEOUT_MS);
         require_range("/session_timeout_ms", session_timeout_ms, TIMEOUT_MS_MIN, TIMEOUT_MS_MAX)?;
@@ -178,9 +181,9 @@ pub fn parse_topics(names: &[String]) -> Result<BTreeSet<TopicName>, ApiError> {
 pub(crate) struct MemberState {
     /// The member's name.
     pub(crate) member_id: String,
-    /// The epoch of the member's partitions.
+    /// The epoch of the member's assignment.
     pub(crate) member_epoch: i32,
-    /// How long the member may be silent, in ms.
+    /// How long the member may go without sending a request, in ms.
     pub(crate) session_timeout_ms: i32,
     /// How long the member may process the records of one poll, in ms.
     pub(crate) max_poll_interval_ms: i32,
@@ -188,9 +191,9 @@ pub(crate) struct MemberState {
     pub(crate) assignment: Vec<PartitionPosition>,
     /// Partitions whose offsets were not committed, because the member no longer has them.
     pub(crate) rejected: Vec<PartitionName>,
-    /// The gaps: records that the group will not get, or that the log has lost.
+    /// Gaps in the partitions: records that the group will never receive, or that the log has lost.
     pub(crate) skipped: Vec<SkippedRecords>,
-    /// The cursor for the next call.
+    /// An opaque token with the member's positions. Send it in the next request.
     pub(crate) cursor: String,
 }
 
@@ -207,26 +210,25 @@ pub(crate) struct MemberState {
 pub(crate) struct PollResponse {
     /// The records, ordered by offset in each partition. Empty if none arrived in time.
     records: Vec<FetchedRecord>,
-    /// The cursor for the next call.
+    /// An opaque token with the member's positions. Send it in the next request.
     cursor: String,
-    /// The epoch of the member's partitions.
+    /// The epoch of the member's assignment.
     member_epoch: i32,
     /// The member's partitions.
     assignment: Vec<PartitionPosition>,
     /// Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have
     /// them.
     rejected: Vec<PartitionName>,
-    /// The gaps: records that the group will not get, or that the log has lost.
+    /// Gaps in the partitions: records that the group will never receive, or that the log has lost.
     skipped: Vec<SkippedRecords>,
-    /// With a filter: the number of records that it has seen.
+    /// With a filter: the number of records scanned.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is
-    /// missing.
+    /// With a filter: the number of records for which the expression failed, for example because a field is missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
-    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the
-    /// next request to go on.
+    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan
+    /// reached its time or byte limit; send the next request to continue.
     #[schema(nullable = false)]
     stopped_by: Option<String>,
 }
@@ -244,7 +246,7 @@ pub(crate) struct PartitionPosition {
     next_offset: u64,
 }
 
-/// Where a member goes on in a partition.
+/// The offset from which a member continues in a partition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 3, "next_offset": 1042}))]
 pub(crate) struct SeekPosition {
@@ -258,14 +260,19 @@ pub(crate) struct SeekPosition {
 }
 
 impl SeekPosition {
+    /// Validates the partition and the offset to seek to.
+    ///
     /// # Errors
     /// 422 `validation-failed`, at `pointer`.
     pub(crate) fn parse(&self, pointer: &str) -> Result<(TopicPartition, Offset), ApiError> {
-        let invalid = || ApiError::invalid(format!("{pointer}/next_offset"), "out-of-range", "offsets lie below 2^53");
+        let invalid =
+            || ApiError::invalid(format!("{pointer}/next_offset"), "out-of-range", "offsets must be below 2^53");
         Ok((parse_partition(&self.topic, self.partition, pointer)?, Offset::new(self.next_offset).ok_or_else(invalid)?))
     }
 }
 
+/// Validates a topic name and a partition number from a request body.
+///
 /// # Errors
 /// 422 `validation-failed`, at `pointer`.
 pub(crate) fn parse_partition(topic: &str, partition: u32, pointer: &str) -> Result<TopicPartition, ApiError> {
@@ -296,7 +303,7 @@ pub struct PartitionName {
     partition: u32,
 }
 
-/// A partition to leave out.
+/// A partition from which a poll should return no records.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 3}))]
 pub(crate) struct PausedPartition {
@@ -307,6 +314,8 @@ pub(crate) struct PausedPartition {
 }
 
 impl PausedPartition {
+    /// Validates the paused partition's topic name and number.
+    ///
     /// # Errors
     /// 422 `validation-failed`, at `pointer`.
     pub(crate) fn parse(&self, pointer: &str) -> Result<TopicPartition, ApiError> {
@@ -320,7 +329,7 @@ impl From<&TopicPartition> for PartitionName {
     }
 }
 
-/// A change of a partition that concerns the group.
+/// A gap in a partition, caused by retention, truncation or compaction.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 3, "from_offset": 100, "to_offset": 250, "reason": "retention"}))]
 pub(crate) struct SkippedRecords {
@@ -328,15 +337,15 @@ pub(crate) struct SkippedRecords {
     topic: String,
     /// The partition.
     partition: u32,
-    /// The offset that was next.
+    /// The offset that the group would have read next.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     from_offset: u64,
-    /// The offset at which the group goes on.
+    /// The offset at which the group continues.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     to_offset: u64,
-    /// `retention`: the records between were deleted unread. `truncation`: the log has lost records that the group has
-    /// read, and the group goes back. `compaction`: later tombstones were removed unread, and both offsets are equal.
-    /// Later versions may add reasons.
+    /// `retention`: the records between the two offsets were deleted before they were read. `truncation`: the log lost
+    /// records that the group had already read, so the group moves back. `compaction`: later tombstones were removed
+    /// before they were read, and both offsets are equal. Later versions may add reasons.
     #[schema(value_type = String)]
     reason: &'static str,
 }

@@ -1,4 +1,4 @@
-//! The health of the node as JSON.
+//! The JSON types for health reports, and the query parameters of the readiness check.
 
 use serde::Serialize;
 use tidegate_cluster::Fault;
@@ -47,7 +47,7 @@ pub(crate) struct FaultDetail {
     /// The time at which the fault was detected, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     since: i64,
-    /// The cause, with the path of the file.
+    /// A description of the fault's cause, including the path of any affected file.
     detail: String,
     /// How to repair the fault.
     #[schema(value_type = String)]
@@ -86,8 +86,8 @@ pub(crate) struct ReadinessQuery {
     /// value (`/readyz?verbose`).
     #[param(nullable = false)]
     pub(crate) verbose: Option<String>,
-    /// Also demands a controller, and that all replicas of the node are in sync, unless the value is `false`. A rolling
-    /// restart waits for this before it stops the next node.
+    /// Unless the value is `false`, also requires that there is a controller and that all of the node's replicas are in
+    /// sync. A rolling restart waits for this before it stops the next node.
     #[param(nullable = false)]
     pub(crate) in_sync: Option<String>,
 }
@@ -114,7 +114,7 @@ impl ReadinessQuery {
 mod tests {
     use super::*;
 
-    /// The parameter needs no value, and other parameters are ignored.
+    /// `/readyz?verbose` needs no value, and unknown query parameters are ignored.
     #[test]
     fn verbose_needs_no_value() {
         for (query, is_verbose) in

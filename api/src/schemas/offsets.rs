@@ -1,4 +1,4 @@
-//! Offsets that several routes share: those of written records, and the two ends of a partition.
+//! Offset types that several routes share: the positions of written records, and the two ends of a partition.
 
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -9,12 +9,12 @@ use utoipa::ToSchema;
 pub(crate) struct ProduceResult {
     /// The record's partition.
     pub(crate) partition: u32,
-    /// The record's offset. Absent for a duplicate whose offsets the partition no longer stores.
+    /// The record's offset. Absent for a deduplicated retry whose original offsets the partition no longer remembers.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) offset: Option<u64>,
-    /// The record's timestamp, in ms since 1970-01-01 UTC. Absent without `offset`, and for a duplicate whose record
-    /// was deleted.
+    /// The record's timestamp, in ms since 1970-01-01 UTC. Absent if `offset` is absent, and for a deduplicated retry
+    /// whose original record was deleted.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) timestamp: Option<i64>,
@@ -32,7 +32,7 @@ pub(crate) struct LastOffset {
     pub(crate) offset: Option<u64>,
 }
 
-/// The position of a record, or why it has none.
+/// One record's result in a Kafka REST proxy produce response: its partition and offset, or an error.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({"partition": 1, "offset": 1042, "error_code": null, "error": null}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
@@ -42,9 +42,9 @@ pub(crate) struct KafkaRestOffset {
     /// The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer
     /// stored.
     offset: Value,
-    /// `null`, or 50003 in the problem `partial-write`: the record can be sent again.
+    /// `null` on success. In a `partial-write` error, 50003, the Kafka REST proxy's code for a retriable failure.
     error_code: Value,
-    /// `null`, or whether the record may have been written.
+    /// `null` on success; otherwise a message that says whether the record may have been written.
     error: Value,
 }
 
@@ -54,6 +54,6 @@ pub(crate) struct KafkaRestOffset {
 pub enum End {
     /// The earliest record.
     Earliest,
-    /// The last stable offset: only new records follow.
+    /// The end of the partition (its last stable offset), so that only new records are read.
     Latest,
 }

@@ -15,15 +15,15 @@ use super::offsets::{KafkaRestOffset, LastOffset};
 }))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub struct Problem {
-    /// The code as a URI.
+    /// The error code as a URI.
     #[schema(rename = "type")]
     kind: String,
-    /// A short title, the same for every occurrence of the code.
+    /// A short title, which is the same for all errors with this code.
     title: String,
     /// The HTTP status.
     #[schema(minimum = 400, maximum = 599)]
     status: u16,
-    /// A description of this occurrence.
+    /// A human-readable message that describes this error.
     detail: String,
     /// The path of the request.
     instance: String,
@@ -35,23 +35,23 @@ pub struct Problem {
     retryable: bool,
     /// Whether the failed request may have changed something: `none` or `possible`.
     side_effects: String,
-    /// The rules that the request breaks.
+    /// The validation errors in the request.
     #[schema(nullable = false)]
     errors: Option<Vec<ProblemItem>>,
-    /// The most similar existing name, if there is a similar one.
+    /// For an unknown name in the request: the most similar valid name, if there is one.
     #[schema(nullable = false)]
     did_you_mean: Option<String>,
 
-    /// The topic.
+    /// The topic that the error concerns.
     #[schema(nullable = false)]
     topic: Option<String>,
-    /// The partition.
+    /// The partition that the error concerns.
     #[schema(nullable = false)]
     partition: Option<u32>,
     /// The topic's number of partitions.
     #[schema(nullable = false)]
     partition_count: Option<u32>,
-    /// The offset.
+    /// The offset of the record or batch that the error concerns.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     offset: Option<u64>,
     /// The requested offset (`offset-out-of-range`).
@@ -72,11 +72,11 @@ pub struct Problem {
     /// The number of the group's members (`group-not-empty`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     members: Option<u64>,
-    /// The committed offset (`offset-changed`). Absent if there is none. Where the reader of a cursor continues
-    /// (`offset-out-of-range`).
+    /// For `offset-changed`: the committed offset, absent if there is none. For `offset-out-of-range` with a cursor:
+    /// the offset at which to continue.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     next_offset: Option<u64>,
-    /// The cursor with which a member goes on after its transaction was refused (`offset-changed`).
+    /// The group member's committed positions, from which to continue after a rejected transaction (`offset-changed`).
     #[schema(nullable = false)]
     cursor: Option<String>,
     /// The `expected_offset` of the request (`offset-mismatch`).
@@ -85,61 +85,61 @@ pub struct Problem {
     /// The partition's log end offset, which the next record gets (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     log_end_offset: Option<u64>,
-    /// The offset after the partition's last record, without markers and aborted records (`offset-mismatch`).
+    /// The offset after the last record, ignoring transaction markers and aborted records (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     records_end: Option<u64>,
-    /// Why the offset has no records: `trimmed` or `future`, and for a cursor also `truncated`, `compacted` or
-    /// `missing` (`offset-out-of-range`). What is wrong with the credential: `missing`, `invalid`, `expired` or
-    /// `revoked` (`unauthenticated`). Why a transaction is aborted, as in `getTransaction` (`transaction-aborted`).
+    /// For `offset-out-of-range`: `trimmed` or `future`, and with a cursor also `truncated`, `compacted` or `missing`.
+    /// For `unauthenticated`: whether the credential is `missing`, `invalid`, `expired` or `revoked`. For
+    /// `transaction-aborted`: why the transaction was aborted, as in `getTransaction`.
     #[schema(nullable = false)]
     reason: Option<String>,
-    /// The operation for which the caller lacks the right.
+    /// The operation for which the caller lacks permission.
     #[schema(nullable = false)]
     operation: Option<String>,
-    /// The type of that operation's resource: `topic`, `group`, `transactional_id` or `cluster`.
+    /// The resource type of the denied operation: `topic`, `group`, `transactional_id` or `cluster`.
     #[schema(nullable = false)]
     resource_type: Option<String>,
-    /// The name of that resource, which need not exist.
+    /// The resource name of the denied operation. The resource does not necessarily exist.
     #[schema(nullable = false)]
     resource: Option<String>,
-    /// The quota that is used up: a field of `Rate`, `failed_logins` or `producer_ids`.
+    /// The name of the exceeded quota: a rate quota (a field of `Rate`), `failed_logins` or `producer_ids`.
     #[schema(nullable = false)]
     quota: Option<String>,
     /// The time until the quota admits a request, in ms.
     #[schema(nullable = false)]
     retry_after_ms: Option<u32>,
-    /// The node's id.
+    /// The id of the node that the error concerns.
     #[schema(nullable = false)]
     node_id: Option<u32>,
     /// The id of the node that leads the partition (`not-leader`).
     #[schema(nullable = false)]
     leader: Option<u32>,
 
-    /// JSON pointer to the field in the request, or to the part of a transaction.
+    /// The JSON pointer to the request field, or the part of a transaction, that caused the error.
     #[schema(nullable = false)]
     pointer: Option<String>,
     /// The unknown field of the request.
     #[schema(nullable = false)]
     field: Option<String>,
-    /// The query parameter.
+    /// The query parameter that caused the error.
     #[schema(nullable = false)]
     parameter: Option<String>,
-    /// The request header.
+    /// The request header that caused the error.
     #[schema(nullable = false)]
     header: Option<String>,
-    /// The topic config.
+    /// The name of the topic or cluster config that caused the error.
     #[schema(nullable = false)]
     config: Option<String>,
-    /// The line in the request's body, counted from 1. For a stream, it is the first line that was not written.
+    /// The request body's line with the error, counted from 1. For a streamed produce, the first line not written.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     line: Option<u64>,
-    /// The column in the line, counted from 1.
+    /// The column of the error within `line`, counted from 1.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     column: Option<u64>,
-    /// The record's index in the request, counted from 0.
+    /// The index of the record that caused the error, counted from 0 within the request.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     index: Option<u64>,
-    /// The stored batch's index in the request, counted from 0.
+    /// The index of the record batch that caused the error, counted from 0 within the request.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     batch: Option<u64>,
     /// The limit that was exceeded.
@@ -159,23 +159,23 @@ pub struct Problem {
     /// The outcome for each record (`partial-write` of up to 10,000 records).
     #[schema(nullable = false)]
     results: Option<Vec<RecordOutcome>>,
-    /// The code of the first failure (`partial-write`).
+    /// For a partly written produce request (`partial-write`): the error code of the first failure.
     #[schema(nullable = false)]
     cause: Option<String>,
-    /// Whether all failures are timeouts (`partial-write`).
+    /// For a partly written produce request (`partial-write`): whether all failures were timeouts.
     #[schema(nullable = false)]
     timed_out: Option<bool>,
-    /// Number of records that the stream, or a larger request, wrote before it failed.
+    /// The number of records that a streamed or very large produce request wrote before it failed.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     committed_records: Option<u64>,
-    /// Whether more records may be written than `committed_records`.
+    /// Whether more than `committed_records` records may have been written.
     #[schema(nullable = false)]
     in_doubt: Option<bool>,
-    /// The last record that was written to each partition.
+    /// The last record that the request wrote to each partition before it failed.
     #[schema(nullable = false)]
     last: Option<Vec<LastOffset>>,
 
-    /// The sequence that the partition expects next from the producer, or a transaction's next step (`sequence-gap`).
+    /// The expected producer sequence or, in a transaction, the expected step number (`sequence-gap`).
     #[schema(nullable = false)]
     expected_seq: Option<i32>,
     /// The sequence in the request (`sequence-gap`).
@@ -199,20 +199,20 @@ pub struct Problem {
     offsets: Option<Vec<KafkaRestOffset>>,
 }
 
-/// A rule that the request breaks.
+/// One validation error in a request.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({"pointer": "/partitions", "code": "out-of-range", "detail": "a topic has 1 to 10000 partitions"}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub struct ProblemItem {
-    /// JSON pointer to the value in the request.
+    /// The JSON pointer to the invalid value in the request.
     #[schema(nullable = false)]
     pointer: Option<String>,
-    /// The record's index in the request, counted from 0, if the rule concerns a record.
+    /// The index of the invalid record in the request, counted from 0, if the error concerns a record.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     index: Option<u64>,
-    /// The rule's name, in kebab-case.
+    /// The name of the validation rule that was violated, such as `out-of-range`.
     code: String,
-    /// A description of this occurrence.
+    /// A human-readable message that describes this validation error.
     detail: String,
 }
 
@@ -221,11 +221,11 @@ pub struct ProblemItem {
 #[schema(example = json!({"pointer": "/partitions", "wanted": "4", "actual": "1"}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub(crate) struct TopicDifference {
-    /// JSON pointer to the value in the request.
+    /// The JSON pointer to the requested setting that differs from the existing one.
     pointer: String,
-    /// The requested value.
+    /// The setting's value in the request.
     wanted: String,
-    /// The topic's value.
+    /// The setting's value in the existing topic.
     actual: String,
 }
 
@@ -237,7 +237,7 @@ pub(crate) struct RecordOutcome {
     /// The record's index in the request, counted from 0.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     index: u64,
-    /// `committed`, `not_written`, or `unknown`.
+    /// Whether the record was written: `committed`, `not_written`, or `unknown`.
     state: String,
     /// The record's partition.
     partition: u32,

@@ -1,4 +1,4 @@
-//! The requests and the answers of transactions as JSON.
+//! The JSON request and response types for transactions.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -8,11 +8,12 @@ use super::commits::OffsetItem;
 use super::offsets::ProduceResult;
 use crate::records::schemas::ProduceRecord;
 
-/// A whole transaction. It has records, a group, a queue, or several of these.
+/// A transaction in a single request. It contains records, group offsets, queue acknowledgements, or a combination.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"produce": [{"topic": "invoices", "records": [{"key": "a", "value": 1}]}]}))]
 pub(crate) struct ExecuteTransaction {
-    /// The records, in parts. All parts together have the limits of one produce, and at most 1,000 partitions.
+    /// The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one
+    /// produce request and write to at most 1,000 partitions.
     #[schema(nullable = false, max_items = 1000)]
     pub(crate) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
@@ -22,34 +23,38 @@ pub(crate) struct ExecuteTransaction {
     /// The time until the transaction is aborted, in ms; by default 10000. More than 60000 needs a `transactional_id`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) timeout_ms: Option<u64>,
-    /// The name under which the transaction runs. A name has one transaction at a time.
+    /// The transactional id to use. Each id can have one open transaction at a time.
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub(crate) transactional_id: Option<String>,
-    /// With `transactional_id`: the result of `claimTransactionalId`. An older epoch gets 409 `producer-fenced`.
+    /// With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409
+    /// `producer-fenced`.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) epoch: Option<i64>,
 }
 
-/// How a long transaction begins.
+/// The options of a long transaction, which spans several requests.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"timeout_ms": 30_000}))]
 pub(crate) struct BeginTransaction {
     /// The time until the transaction is aborted, in ms; by default 30000. More than 60000 needs a `transactional_id`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) timeout_ms: Option<u64>,
-    /// The name under which the transaction runs. A name has one transaction at a time.
+    /// The transactional id to use. Each id can have one open transaction at a time.
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub(crate) transactional_id: Option<String>,
-    /// With `transactional_id`: the result of `claimTransactionalId`. An older epoch gets 409 `producer-fenced`.
+    /// With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409
+    /// `producer-fenced`.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) epoch: Option<i64>,
 }
 
-/// A step of a long transaction. It has records, a group, a queue, or several of these.
+/// One write request (step) of a multi-request transaction, with any of records, group offsets and queue
+/// acknowledgements.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"produce": [{"topic": "invoices", "records": [{"key": "a", "value": 1}]}]}))]
 pub(crate) struct WriteStep {
-    /// The records, in parts. All parts together have the limits of one produce, and at most 1,000 partitions.
+    /// The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one
+    /// produce request and write to at most 1,000 partitions.
     #[schema(nullable = false, max_items = 1000)]
     pub(crate) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
@@ -58,11 +63,11 @@ pub(crate) struct WriteStep {
     pub(crate) queue: Option<TransactionQueue>,
 }
 
-/// The end of a long transaction.
+/// A request to commit a transaction that spans several requests.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"steps": 2}))]
 pub(crate) struct CommitTransaction {
-    /// The number of the transaction's steps, so that a lost step cannot be left out.
+    /// The number of write requests (steps) sent in this transaction. The commit fails if one of them was lost.
     pub(crate) steps: u32,
 }
 
@@ -75,8 +80,8 @@ pub(crate) struct TransactionPart {
     /// The partition of all records. It is required with `expected_offset`.
     #[schema(nullable = false)]
     pub(crate) partition: Option<u32>,
-    /// A condition: the partition has reached this offset, and has no record at or after it. Markers and aborted
-    /// records do not count. Otherwise the answer is 409 `offset-mismatch`.
+    /// Makes the write conditional: the partition must have reached this offset and have no record at or after it,
+    /// ignoring transaction markers and aborted records. Otherwise the response is 409 `offset-mismatch`.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) expected_offset: Option<u64>,
     /// The records, at least one.
@@ -84,20 +89,21 @@ pub(crate) struct TransactionPart {
     pub(crate) records: Box<RawValue>,
 }
 
-/// The records of a queue that a transaction acknowledges. Each must be under its lease, which lasts until the
-/// transaction ends. Otherwise the answer is 409 `lease-over` or `lease-lost`, also to a repetition without a key.
+/// The queue records that a transaction acknowledges. Each must still be leased, and its lease then lasts until the
+/// transaction ends. Otherwise the response is 409 `lease-over` or `lease-lost`, which a retry without an idempotency
+/// key also receives.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"name": "mail", "ack": ["AQAFAGJp3JbXq1xk"]}))]
 pub(crate) struct TransactionQueue {
     /// The queue's name.
     pub(crate) name: String,
-    /// The receipts. Those of a key are in their order.
+    /// The receipts that came with the queue records to acknowledge. List records with the same key in delivery order.
     #[schema(min_items = 1, max_items = 10_000)]
     pub(crate) ack: Vec<String>,
 }
 
-/// How far a transaction moves a consumer group. A member sends `id`, `member_id` and both cursors. For a group
-/// without members, the fields are `id` and `offsets`.
+/// The consumer group offsets that a transaction commits. A member sends `id`, `member_id` and both cursors. For a
+/// group without members, send `id` and `offsets`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"id": "billing", "member_id": "reader-1", "from_cursor": "AQEAAA", "cursor": "AQEAAQ"}))]
 pub(crate) struct TransactionGroup {
@@ -107,24 +113,27 @@ pub(crate) struct TransactionGroup {
     /// The member's name.
     #[schema(nullable = false)]
     pub(crate) member_id: Option<String>,
-    /// On a socket, in place of `id` and `member_id`: the subscription of a `join`. The commit counts as its `ack`.
+    /// On a WebSocket, identifies the group member by the subscription number of its `join` frame, instead of `id` and
+    /// `member_id`. Committing the transaction then also counts as the member's `ack` frame.
     #[schema(nullable = false)]
     pub(crate) sub: Option<u32>,
-    /// Whether a socket has replaced `sub` by the names of its member.
+    /// Whether `id` and `member_id` were filled in from a WebSocket subscription number (`sub`), not sent by the
+    /// client.
     #[serde(skip)]
     pub(crate) is_of_socket: bool,
-    /// The cursor before the processed records. If the group is past it, the answer is 409 `offset-changed`.
+    /// The member's cursor (its positions) before the records that this transaction processed. If the group has
+    /// committed past it, the response is 409 `offset-changed`.
     #[schema(nullable = false)]
     pub(crate) from_cursor: Option<String>,
-    /// The cursor after the processed records.
+    /// The member's cursor (its positions) after the processed records. The transaction commits these offsets.
     #[schema(nullable = false)]
     pub(crate) cursor: Option<String>,
-    /// The offsets. For `expected_next_offset`, a missing offset counts as 0.
+    /// The offsets to commit. For `expected_next_offset`, a partition without a committed offset counts as 0.
     #[schema(nullable = false, max_items = 10_000)]
     pub(crate) offsets: Option<Vec<OffsetItem>>,
 }
 
-/// The result of one part of a transaction.
+/// The offsets written for one entry of a transaction's `produce` list.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"topic": "invoices", "results": [{"partition": 1, "offset": 7}]}))]
 pub(crate) struct ProducedPart {
@@ -140,16 +149,16 @@ pub(crate) struct ProducedPart {
 pub(crate) struct TransactionBegun {
     /// The transaction's id.
     pub(crate) transaction_id: String,
-    /// Its deadline, in ms since 1970-01-01 UTC.
+    /// The transaction's deadline, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) expires_at: i64,
 }
 
-/// A written step. No reader gets its records before the commit.
+/// The response to one write request (step) of an open transaction. Its records become visible only after the commit.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"produced": [{"topic": "invoices", "results": [{"partition": 1, "offset": 7}]}]}))]
 pub(crate) struct StepWritten {
-    /// The result of each part.
+    /// The offsets written for each entry of the request's `produce` list.
     pub(crate) produced: Vec<ProducedPart>,
 }
 
@@ -162,15 +171,15 @@ pub(crate) struct StepWritten {
 pub(crate) struct TransactionCommitted {
     /// The transaction's id.
     pub(crate) transaction_id: String,
-    /// `committed`.
+    /// The transaction's state, which is always `committed`.
     pub(crate) state: &'static str,
-    /// Whether every later read has the records and the offsets. Otherwise they appear later, for example after an
-    /// older transaction has ended.
+    /// Whether the records and offsets are already visible to every read. If not, they become visible later, for
+    /// example when an older transaction ends.
     pub(crate) visible: bool,
-    /// The weakest durability of the topics: `replicated` or `fsync`.
+    /// The weakest durability among the topics that the transaction wrote to: `replicated` or `fsync`.
     pub(crate) durability: &'static str,
-    /// The result of each part of an `execute`. Empty for a long transaction, and for a repeated request whose results
-    /// are no longer in memory.
+    /// The offsets written for each entry of the request's `produce` list. Empty for a multi-request transaction, and
+    /// for a retry whose original results are no longer in memory.
     pub(crate) produced: Vec<ProducedPart>,
 }
 
@@ -182,8 +191,8 @@ pub(crate) struct TransactionCommitted {
 pub(crate) struct TransactionAborted {
     /// The transaction's id.
     pub(crate) transaction_id: String,
-    /// `aborted`.
+    /// The transaction's state, which is always `aborted`.
     pub(crate) state: &'static str,
-    /// Why it is aborted, as in `getTransaction`. It may have been aborted before the request.
+    /// Why the transaction was aborted, as in `getTransaction`. It may have been aborted before this request.
     pub(crate) reason: &'static str,
 }

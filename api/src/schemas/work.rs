@@ -1,4 +1,4 @@
-//! Receiving and settling the records of a queue, as JSON. Routes and frames share these types.
+//! The JSON types for receiving and settling queue records, shared by the HTTP routes and the WebSocket frames.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::records::schemas::{FetchedHeader, OmittedRecord};
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::require_range;
 
-/// How long a receive waits, unless the request says. Most proxies end requests after 30 seconds or more.
+/// How long a worker waits for queue records by default. Most proxies time out requests after 30 seconds or more.
 const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
 const MAX_BYTES_DEFAULT: usize = 1 << 20;
-/// No receipt is longer, and a result repeats no more of another text.
+/// The maximum length of a receipt, the token for acknowledging a queue record. Longer input is truncated in results.
 const RECEIPT_BYTES_MAX: usize = 64;
 
-/// Declares a request type with the fields of a receive after its own. `#[serde(flatten)]` would hide unknown fields
-/// from the check that refuses them.
+/// Declares a request type with the common fields for receiving queue records. It replaces `#[serde(flatten)]`, which
+/// would hide unknown fields from the check that rejects them.
 macro_rules! with_receive_fields {
     ($(#[$($attribute:tt)*])* $visibility:vis struct $name:ident { $($own_fields:tt)* }) => {
         $(#[$($attribute)*])*
@@ -29,32 +29,33 @@ macro_rules! with_receive_fields {
             /// Maximum number of records.
             #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 1)]
             max_records: Option<usize>,
-            /// Maximum size of their keys, values and headers, in bytes. The first record is returned even if it is
-            /// larger.
+            /// Maximum total size of the records' keys, values and headers, in bytes. The first record is returned even
+            /// if it is larger.
             #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
             max_bytes: Option<usize>,
             /// Maximum time to wait for a record, in ms.
             #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
             max_wait_ms: Option<u64>,
-            /// The length of the lease in ms, in place of the queue's.
+            /// The lease duration in ms. Overrides the queue's setting.
             #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
             lease_ms: Option<u32>,
-            /// With the order `key`: maximum number of records of one key. They have to be settled in their order.
+            /// For queues whose order is `key`: the maximum number of records with the same key to return. They must be
+            /// acknowledged in order.
             #[schema(nullable = false, minimum = 1, maximum = 100, default = 1)]
             per_key: Option<usize>,
-            /// The worker's name, which operators see with its records.
+            /// The worker's name, which is shown to operators with the records that it has leased.
             #[schema(nullable = false, max_length = 128)]
             worker: Option<String>,
-            /// The shape of the values, as in `fetchRecords`.
+            /// How values are represented, as in `fetchRecords`.
             #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
             encoding: Option<$crate::records::write_json::ValueShape>,
-            /// Receipts to acknowledge first. This saves a request and a write.
+            /// The receipts of earlier records to acknowledge before receiving more. This saves a request and a write.
             #[schema(nullable = false, max_items = 10_000)]
             ack: Option<Vec<String>>,
         }
 
         impl $name {
-            /// Takes the fields of the receive out of the request.
+            /// Moves the common fields for receiving queue records out of this request.
             pub(crate) fn take_receive(&mut self) -> $crate::schemas::work::ReceiveFields {
                 let Self { max_records, max_bytes, max_wait_ms, lease_ms, per_key, encoding, .. } = *self;
                 let worker = self.worker.take();
@@ -68,31 +69,31 @@ macro_rules! with_receive_fields {
 }
 pub(crate) use with_receive_fields;
 
-/// As [`with_receive_fields`], for verdicts.
+/// Declares a request type with the common fields for acknowledging queue records, like [`with_receive_fields`].
 macro_rules! with_ack_fields {
     ($(#[$($attribute:tt)*])* $visibility:vis struct $name:ident { $($own_fields:tt)* }) => {
         $(#[$($attribute)*])*
         $visibility struct $name {
             $($own_fields)*
-            /// The receipts of records that are done.
+            /// The receipts of successfully processed records.
             #[schema(nullable = false, max_items = 10_000)]
             ack: Option<Vec<String>>,
-            /// Records that have failed. They return after their backoff, or become dead letters.
+            /// Records that failed. They are redelivered after their backoff, or become dead letters.
             #[schema(nullable = false, max_items = 10_000)]
             nack: Option<Vec<NackItem>>,
             /// Records that can never succeed. They become dead letters at once.
             #[schema(nullable = false, max_items = 10_000)]
             reject: Option<Vec<RejectItem>>,
-            /// Records that need more time. Their leases run from now on.
+            /// Records that need more time. Their leases restart now.
             #[schema(nullable = false, max_items = 10_000)]
             extend: Option<Vec<ExtendItem>>,
-            /// The receipts of records that were not touched. They return at once, without a failure.
+            /// The receipts of unprocessed records. They become available again immediately, and no failure is counted.
             #[schema(nullable = false, max_items = 10_000)]
             release: Option<Vec<String>>,
         }
 
         impl $name {
-            /// Takes the verdicts out of the request, in the order of its fields.
+            /// Takes the acknowledgements out of the request, in field order.
             $visibility fn take_acks(&mut self) -> Vec<tidegate_cluster::RecordAck> {
                 use tidegate_model::queues::AckType;
                 use $crate::schemas::work::acks;
@@ -109,7 +110,7 @@ macro_rules! with_ack_fields {
 }
 pub(crate) use with_ack_fields;
 
-/// A receive as a request states it.
+/// A worker's request for queue records, before validation.
 #[derive(Debug, Default)]
 pub(crate) struct ReceiveFields {
     pub(crate) max_records: Option<usize>,
@@ -122,7 +123,7 @@ pub(crate) struct ReceiveFields {
     pub(crate) ack: Vec<String>,
 }
 
-/// A checked receive.
+/// A worker's validated request for queue records.
 #[derive(Debug)]
 pub(crate) struct Receive {
     pub(crate) request: ReceiveRequest,
@@ -131,7 +132,8 @@ pub(crate) struct Receive {
 }
 
 impl ReceiveFields {
-    /// `key` is the request's idempotency key. `place` begins the pointers of errors: `?` for a query, `/` for JSON.
+    /// Validates a worker's request for queue records. `key` is its idempotency key. `place` prefixes field names in
+    /// errors: `?` for a query, `/` for JSON.
     ///
     /// # Errors
     /// 422 `validation-failed`.
@@ -159,16 +161,16 @@ pub(crate) fn acks(receipts: Vec<String>, ack_type: AckType) -> Vec<RecordAck> {
     receipts.into_iter().map(|receipt| RecordAck { receipt, ack_type, error: None }).collect()
 }
 
-/// A record that has failed.
+/// A negative acknowledgement: the worker failed to process this queue record.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"receipt": "AQAFAGJp3JbXq1xk", "delay_ms": 5000, "error": "the mail server is busy"}))]
 pub(crate) struct NackItem {
-    /// The receipt of the delivery.
+    /// The receipt that came with the queue record, which identifies this delivery.
     receipt: String,
-    /// The time until the next delivery in ms, in place of the queue's backoff.
+    /// The delay before the next delivery, in ms. Overrides the queue's backoff.
     #[schema(nullable = false, minimum = 0, maximum = 2_592_000_000_i64)]
     delay_ms: Option<u64>,
-    /// The reason. The queue keeps the first 128 bytes.
+    /// Why processing failed. The queue keeps the first 128 bytes.
     #[schema(nullable = false)]
     error: Option<String>,
 }
@@ -179,13 +181,13 @@ impl From<NackItem> for RecordAck {
     }
 }
 
-/// A record that can never succeed.
+/// A rejection: this queue record can never be processed, so it becomes a dead letter without further retries.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"receipt": "AQAFAGJp3JbXq1xk", "error": "no such address"}))]
 pub(crate) struct RejectItem {
-    /// The receipt of the delivery.
+    /// The receipt that came with the queue record, which identifies this delivery.
     receipt: String,
-    /// The reason. The dead letter has the first 128 bytes.
+    /// Why the record was rejected. The first 128 bytes are stored with the dead letter.
     #[schema(nullable = false)]
     error: Option<String>,
 }
@@ -196,13 +198,13 @@ impl From<RejectItem> for RecordAck {
     }
 }
 
-/// A record that needs more time.
+/// A request to extend a queue record's lease, because the worker needs more time.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"receipt": "AQAFAGJp3JbXq1xk"}))]
 pub(crate) struct ExtendItem {
-    /// The receipt of the delivery.
+    /// The receipt that came with the queue record, which identifies this delivery.
     receipt: String,
-    /// The new length of the lease in ms. By default it keeps its length.
+    /// The new lease duration, in ms. The default is the lease's current duration.
     #[schema(nullable = false, minimum = 100, maximum = 43_200_000)]
     lease_ms: Option<u32>,
 }
@@ -213,20 +215,22 @@ impl From<ExtendItem> for RecordAck {
     }
 }
 
-/// What a verdict has done.
+/// The result of one acknowledgement.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"receipt": "AQAFAGJp3JbXq1xk", "outcome": "ok"}))]
 pub(crate) struct AckResult {
-    /// The receipt.
+    /// The receipt from the request, which identifies the delivery that this result is for.
     receipt: String,
-    /// Only `ok` has changed something. `finished`: the record has ended, as after a repeated `ack`. `lease-over`: the
-    /// record is delivered again. `lease-lost`: another worker has got it, or it becomes a dead letter. `out-of-order`:
-    /// an earlier record of its key is open. `in-transaction`: an open transaction acknowledges it. `invalid-receipt`.
+    /// `ok`: the acknowledgement was applied. All other outcomes change nothing. `finished`: the record was already
+    /// finished, for example by an earlier `ack`. `lease-over`: the lease has ended and the record will be redelivered.
+    /// `lease-lost`: another worker has received the record, or it is being dead-lettered. `out-of-order`: an earlier
+    /// record with the same key is unfinished. `in-transaction`: an open transaction is acknowledging the record.
+    /// `invalid-receipt`: the receipt is not valid.
     #[schema(value_type = String)]
     outcome: &'static str,
 }
 
-/// The receipts of a request, for its results.
+/// The receipts (delivery tokens) that a worker has acknowledged, kept so that each result can repeat its receipt.
 #[derive(Debug)]
 pub(crate) struct EchoedReceipts(Vec<String>);
 
@@ -285,30 +289,31 @@ pub struct QueuedRecord {
     headers: Option<Vec<FetchedHeader>>,
     #[schema(value_type = OmittedRecord, required = false)]
     omitted: Option<OmittedRecord>,
-    /// The same in each delivery of the record by this queue. A worker can recognise a repeated delivery by it.
+    /// The record's id, which is the same in every delivery from this queue. Workers can use it to detect redeliveries.
     id: String,
-    /// In a delivery: what the worker answers with, through any node.
+    /// The token with which the worker acknowledges this record, through any node. Present only in a delivery.
     #[schema(nullable = false)]
     receipt: Option<String>,
-    /// In a delivery: one more than the record's failures.
+    /// In a delivery: the attempt number, which is the record's failure count plus one.
     #[schema(nullable = false, minimum = 1)]
     delivery: Option<u32>,
-    /// In a look: `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`.
+    /// When peeking: the record's state, which is `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`.
     #[schema(nullable = false)]
     state: Option<String>,
-    /// In a look at open records: how often it has failed.
+    /// When peeking at unfinished records: the number of failed deliveries.
     #[schema(nullable = false)]
     failures: Option<u32>,
-    /// In a look at open records: what a worker has said last.
+    /// When peeking at unfinished records: the last error that a worker reported.
     #[schema(nullable = false)]
     error: Option<String>,
-    /// In a look at leased records: the name of its worker.
+    /// When peeking at leased records: the name of the worker that holds the lease.
     #[schema(nullable = false)]
     worker: Option<String>,
-    /// In a look at timed records: the end of its delay or backoff, in ms since 1970-01-01 UTC.
+    /// When peeking at delayed records: the end of the delay or backoff, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     due_at: Option<i64>,
-    /// In a look at dead letters: its offset in the dead-letter topic, for a redrive or a discard.
+    /// When peeking at dead letters: the offset in the dead-letter topic, which is used to redrive or discard the
+    /// record.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     dead_letter_offset: Option<u64>,
 }

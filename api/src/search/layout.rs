@@ -1,4 +1,4 @@
-//! The records of a page as JSON, as lines of JSON, or as CSV.
+//! Encodes a page of search results as JSON, NDJSON or CSV.
 
 use std::ops::Range;
 
@@ -13,10 +13,10 @@ use crate::records::write_json::{RecordWriter, ValueFormat, ValueShape, put_head
 
 pub(crate) const CSV_HEADER: &[u8] = b"partition,offset,timestamp,key,value,headers\r\n";
 
-/// A record that a page will have. Records are read in the order of these fields.
+/// A record selected for a page of search results. Sorting by these fields gives the order in which to read them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PageRecord {
-    /// An index of the search's partitions.
+    /// An index into the search's partitions.
     pub(super) part: usize,
     pub(super) offset: Offset,
     /// The record's index in the page.
@@ -24,12 +24,12 @@ pub(super) struct PageRecord {
     pub(super) bytes: usize,
 }
 
-/// How records are written.
+/// The output format of search results.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Layout {
-    /// Objects, each with a comma after it. Records above `max_record_bytes` are omitted.
+    /// JSON objects, each followed by a comma. Records larger than `max_record_bytes` are replaced by stubs.
     Json { format: ValueFormat, max_record_bytes: usize },
-    /// Objects, each in one line. Line breaks between the tokens of a JSON value become spaces.
+    /// NDJSON, with one record per line. Line breaks between the tokens of a JSON value become spaces.
     Lines(ValueFormat),
     /// Rows of RFC 4180 with the columns of [`CSV_HEADER`].
     Csv,
@@ -46,10 +46,10 @@ pub(super) fn record_bytes(record: &Record<'_>) -> usize {
     record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + record.headers.encoded_len()
 }
 
-/// Takes the records of a page partition by partition, and puts them into the order of the page.
+/// Encodes a page of search results one partition at a time, and then arranges the records in result order.
 pub(super) struct PageEncoder {
     layout: Layout,
-    /// The topic's `value.encoding`.
+    /// The topic's `value.encoding`: how to interpret values stored without an encoding, such as JSON or text.
     encoding: Encoding,
     memory: Limit,
     json: RecordWriter,
@@ -68,7 +68,7 @@ impl PageEncoder {
         Ok(Self { layout, encoding, memory: memory.clone(), json, out: Vec::new(), places: vec![0..0; records] })
     }
 
-    /// Encodes records of `batches`. `wanted` is ordered by offset.
+    /// Finds the `wanted` records in `batches` and encodes them. `wanted` must be sorted by offset.
     pub(super) fn add(&mut self, at: &TopicPartition, batches: Bytes, wanted: &[PageRecord]) -> Result<(), ApiError> {
         let (Some(first), Some(last)) = (wanted.first(), wanted.last()) else { return Ok(()) };
         self.json.begin_partition(None, at.partition, self.encoding);
@@ -137,8 +137,8 @@ fn put_row(out: &mut Vec<u8>, partition: PartitionIndex, record: &Record<'_>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Bytes that are not UTF-8 are written in base64. A text that a spreadsheet would run as a formula gets an apostrophe
-/// before it.
+/// Writes a CSV cell. Bytes that are not UTF-8 are written as base64, and text that a spreadsheet would run as a
+/// formula is prefixed with an apostrophe.
 fn put_cell(out: &mut Vec<u8>, bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         let start = out.len();

@@ -1,5 +1,6 @@
-//! The order of a search. Within a partition the offsets decide. Among the partitions, the one whose next record
-//! has the best timestamp is first. If that record is not known to match, the partition is scanned further.
+//! Merges search results across partitions. Within a partition, records are in offset order. Across partitions, the
+//! next record is the oldest (or newest) by timestamp. If that record is not yet known to match, its partition is
+//! scanned further.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -11,7 +12,7 @@ use utoipa::ToSchema;
 
 use crate::filter::FilterCounts;
 
-/// Which records come first.
+/// Whether a search returns the oldest or the newest records first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Order {
@@ -27,7 +28,7 @@ pub(super) struct Hit {
     pub(super) timestamp: Timestamp,
     /// The size of key, value and headers.
     pub(super) bytes: usize,
-    /// The records between the previous hit and this one.
+    /// Counts of the non-matching records between the previous match and this one.
     pub(super) passed: FilterCounts,
 }
 
@@ -35,24 +36,24 @@ pub(super) struct Hit {
 #[derive(Debug)]
 pub(super) struct Scanned {
     pub(super) offsets: Range<Offset>,
-    /// In the order of the search.
+    /// The matching records, in the direction of the search.
     pub(super) hits: Vec<Hit>,
-    /// The records after the last hit.
+    /// Counts of the non-matching records after the last match.
     pub(super) passed: FilterCounts,
-    /// The timestamp of the last record, if there was one.
+    /// The timestamp of the last record scanned, if any.
     pub(super) last: Option<Timestamp>,
 }
 
-/// What a search does next. `part` is an index of the ranges in [`Merge::new`].
+/// A search's next action. `part` is a partition's index in the list passed to [`Merge::new`].
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Scan some of `offsets`, from the end at which the search is, and call [`Merge::scanned`].
+    /// Scan part of `offsets` in the direction of the search, and then call [`Merge::scanned`].
     Scan {
         part: usize,
         offsets: Range<Offset>,
         is_first: bool,
     },
-    /// This is the next record. [`Merge::take`] removes it.
+    /// This match is the next search result. Call [`Merge::take`] to consume it.
     Take(usize, Hit),
     End,
 }
@@ -61,13 +62,14 @@ pub(super) enum Step {
 struct PartitionScan {
     unscanned: Range<Offset>,
     hits: VecDeque<Hit>,
-    /// The records after the last hit.
+    /// Counts of the non-matching records after the last match.
     passed: FilterCounts,
     last: Option<Timestamp>,
     is_new: bool,
 }
 
-/// The highest rank is first, and among equal ranks the lowest index.
+/// A partition in the merge heap, ranked so that the next timestamp in search order is first. The lower index wins
+/// ties.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct HeapEntry {
     rank: i128,
@@ -78,9 +80,9 @@ struct HeapEntry {
 pub(super) struct Merge {
     order: Order,
     parts: Vec<PartitionScan>,
-    /// The partitions that are not finished, by their rank.
+    /// The unfinished partitions, with the one to scan or take a result from next on top.
     heap: BinaryHeap<HeapEntry>,
-    /// The records up to the hits that were taken.
+    /// Counts of the records scanned, up to the matches returned so far.
     tally: FilterCounts,
 }
 
@@ -144,7 +146,7 @@ impl Merge {
         self.queue(index);
     }
 
-    /// For each partition, the offsets with which another search continues this one; and the records before them.
+    /// Returns each partition's remaining offset range, and the counts of the records covered so far.
     pub(super) fn rest(&self) -> (Vec<Range<Offset>>, FilterCounts) {
         let range = |part: &PartitionScan| match (part.hits.front(), self.order) {
             (None, _) => part.unscanned.clone(),
@@ -162,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// Records as timestamp and whether they match.
+    /// A test partition: each record's timestamp, and whether the record matches.
     type Log = Vec<(i64, bool)>;
 
     fn offset(index: usize) -> Offset {

@@ -29,16 +29,16 @@ pub(crate) use self::scan::Conditions;
 use crate::error::ApiError;
 use crate::filter::FilterCounts;
 
-/// The time after which a page ends, although it is not full.
+/// The time limit for one page of search results, after which it is returned even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(250);
-/// The size of a page's records without the last one.
+/// The maximum size of a page, not counting its last record.
 const PAGE_BYTES: usize = 4 << 20;
-/// The bytes that are read and the hits that are kept, for all partitions together. The first scan of each partition
-/// cannot be put off.
+/// The bytes to read and the matches to buffer for one scan of all partitions. A search divides both among its
+/// partitions, because it must scan every partition before it can order the first results.
 const READ_BYTES: usize = 16 << 20;
 const HITS_MAX: usize = 1 << 18;
 
-/// Why a page has ended.
+/// Why a search stopped adding records to a page of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
     Limit,
@@ -47,19 +47,19 @@ pub(crate) enum Stop {
 }
 
 pub(crate) struct Page {
-    /// Each record is followed by a comma or a line break.
+    /// The encoded matching records, each followed by a comma or a line break.
     pub(crate) records: Vec<u8>,
     pub(crate) permit: Permit,
     pub(crate) stop: Stop,
 }
 
-/// A search that can be continued.
+/// The state of a search through a topic, which returns its results one page at a time.
 pub(crate) struct Search {
     gateway: Gateway,
     topic: Arc<Topic>,
     scanner: Arc<BatchScanner>,
     logs: Vec<LogHandle>,
-    /// For each log, an estimate of the number of offsets in one read.
+    /// For each partition, an estimate of how many offsets one read covers. A backward search steps back by this much.
     spans: Vec<u64>,
     read_bytes: usize,
     limit: usize,
@@ -69,11 +69,12 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// Begins a search in these offsets, as far as they exist now. A page has at most `limit` records.
+    /// Starts a search of the given offset ranges, limited to the offsets that exist now. A page has at most `limit`
+    /// records.
     ///
     /// # Errors
-    /// 404 `partition-not-found`, 503 `leader-unavailable` if a range needs an end that the leader does not know, or
-    /// why a partition is closed.
+    /// 404 `partition-not-found`, 503 `leader-unavailable` if a range extends past the readable offsets while a new
+    /// leader's high watermark may still lag, or the error from opening a partition's log.
     pub(crate) async fn open(
         gateway: &Gateway,
         topic: Arc<Topic>,
@@ -122,7 +123,7 @@ impl Search {
         })
     }
 
-    /// The next records. Each page advances the search, but it can be empty.
+    /// Returns the next page of matching records. The search always advances, even if the page is empty.
     ///
     /// # Errors
     /// 404 `topic-not-found`, 422 `filter-too-expensive`, 503 `overloaded`, or why a log cannot be read. They end the
@@ -158,13 +159,13 @@ impl Search {
         Ok(Page { records, permit, stop })
     }
 
-    /// Whether records between those of the pages may be missing, because they were deleted meanwhile. A backward
-    /// search only ends earlier then.
+    /// Whether a forward search has skipped records because they were deleted before it reached them. A backward search
+    /// has no such gap, because it just ends at the new log start offset.
     pub(crate) fn has_hole(&self) -> bool {
         self.is_overtaken && self.scanner.conditions.order == Order::Oldest
     }
 
-    /// The offsets that no page has covered yet, and what the filter has seen in the others.
+    /// Returns the offset ranges still to search, and the filter's counts for the offsets already covered.
     pub(crate) fn rest(&self) -> (Vec<(PartitionIndex, Range<Offset>)>, FilterCounts) {
         let (ranges, tally) = self.merge.rest();
         (
@@ -183,8 +184,8 @@ impl Search {
         Ok(())
     }
 
-    /// Reads batches at the end of `offsets` at which the search is. Returns them with the part of `offsets` that they
-    /// cover.
+    /// Reads batches from the start of `offsets`, or from its end in a backward search. Also returns the range that the
+    /// batches cover.
     async fn read(&mut self, part: usize, offsets: Range<Offset>) -> Result<(Bytes, Range<Offset>), ApiError> {
         let log = &self.logs[part];
         let span = &mut self.spans[part];
@@ -219,7 +220,7 @@ impl Search {
         }
     }
 
-    /// Reads and encodes `hits`, each at its place. Records that were deleted since the scan are left out.
+    /// Reads the matching records and encodes them in result order. Records deleted since the scan are left out.
     async fn encode(&mut self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
         let mut encoder =
             PageEncoder::new(layout, self.topic.config.value_encoding, hits.len(), self.gateway.response_memory())?;

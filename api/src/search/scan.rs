@@ -70,7 +70,7 @@ impl BatchScanner {
         items
     }
 
-    /// Returns false if the scan ends within the batch.
+    /// Scans one batch for matching records. Returns false if the scan stops before the end of the batch.
     fn batch(
         &self,
         partition: PartitionIndex,
@@ -107,7 +107,7 @@ impl BatchScanner {
         Ok(true)
     }
 
-    /// The tally of a record that does not match.
+    /// Tests a record against the search. Returns `None` if it matches, or else the scan statistics for skipping it.
     fn reject(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<FilterCounts>, DecompressError> {
         let Conditions { filter, from, to, .. } = &self.conditions;
         let mut tally = FilterCounts::default();

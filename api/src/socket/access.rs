@@ -1,4 +1,4 @@
-//! The caller of a socket on a node that needs credentials: its credential, its quota and its refusals.
+//! Access control for a WebSocket: authenticates the caller, applies its quota, and audits denied requests.
 
 use std::sync::Arc;
 use std::task::Context;
@@ -18,19 +18,21 @@ use crate::auth::revocation::PermissionsWatch;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
-/// How long before the end of a credential its client is told, at most.
+/// The maximum advance warning that a client gets before its credential expires.
 const WARNING_TIME: Duration = Duration::from_secs(60);
-/// A shorter time is of no use to a client. It also ends the exchange with a client that answers with the same token.
+/// The minimum notice that a credential is expiring. A shorter one is useless, and the minimum prevents endless
+/// warnings to a client that keeps resending the same token.
 const WARNING_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct SocketAccess {
     client: Arc<Client>,
-    /// `None` until `hello`, and on a node that needs no credentials.
+    /// The authenticated caller; `None` before the client's `hello` frame, and if the node requires no credentials.
     caller: Option<Gateway>,
     permissions: PermissionsWatch,
-    /// The time until `token_expiring`, unless that was sent or is not needed.
+    /// The timer for warning the client that its credential expires; `None` if the warning was sent, or if the
+    /// credential never expires or expires too soon for a warning.
     warning: Option<Pause>,
-    /// The time until the quota allows more records.
+    /// The delay until the caller's byte quota allows more records to be sent.
     pause: Pause,
     in_flight: InFlight,
 }
@@ -47,7 +49,8 @@ impl SocketAccess {
         }
     }
 
-    /// Finds the caller by the token of `hello`, else by the handshake. Returns the state for its requests.
+    /// Authenticates the caller with the token in the `hello` frame, or else the WebSocket handshake's credential.
+    /// Returns the state for the caller's requests.
     ///
     /// # Errors
     /// As [`authenticate`]; 429 `quota-exceeded`.
@@ -65,14 +68,14 @@ impl SocketAccess {
         Ok(state.clone().for_caller(Some(caller)))
     }
 
-    /// Replaces the credential. The rights are checked again before the next frame of a subscription.
+    /// Replaces the credential. Permissions are rechecked before any subscription sends its next frame.
     ///
     /// # Errors
     /// As [`authenticate`]; 403 `forbidden` for another principal; 429 `quota-exceeded`. The old credential stays.
     pub(super) async fn renew(&mut self, state: &ApiState, token: &str) -> Result<(), ApiError> {
         let Some(caller) = self.caller.clone() else { return Ok(()) };
         let new = authenticate(state, &self.client, HttpCredential::Bearer(token)).await?;
-        // Both credentials usually count in the same quota, so the socket gives up its place first.
+        // Both credentials usually count against the same quota, so release the socket's in-flight slot first.
         self.in_flight = InFlight::default();
         let renewed =
             new.admit(RequestKind::Ordinary, true).and_then(|in_flight| caller.renew(&new).map(|()| in_flight));
@@ -88,7 +91,7 @@ impl SocketAccess {
         self.caller = Some(caller);
     }
 
-    /// Counts a frame that is a request, with the bytes of its message.
+    /// Charges a request frame of size `bytes` to the caller's quota.
     ///
     /// # Errors
     /// 429 `quota-exceeded`, 401 `unauthenticated`.
@@ -99,28 +102,28 @@ impl SocketAccess {
         Ok(())
     }
 
-    /// As [`Gateway::require_scope_rule`], for the frame with this `op`.
+    /// Rejects a token with a restricted scope unless frames of type `op` support such tokens.
     pub(super) fn require_scope_rule(&self, op: &str) -> Result<(), ApiError> {
         let Some(caller) = &self.caller else { return Ok(()) };
         Ok(caller.require_scope_rule(|| ScopeRule::of(Protocol::Socket, op))?)
     }
 
-    /// Counts bytes for the client.
+    /// Charges outgoing bytes to the caller's quota.
     pub(super) fn sent(&mut self, bytes: usize) {
         if let Some(caller) = &self.caller {
             self.pause = Pause::new(caller.charge(Direction::Out, bytes as u64));
         }
     }
 
-    /// Whether subscriptions may send.
+    /// Whether the caller's quota currently allows subscriptions to send records.
     pub(super) fn may_send(&mut self, context: &mut Context<'_>) -> bool {
         self.pause.poll(context).is_ready()
     }
 
-    /// Whether the rights of the subscriptions have to be checked now.
+    /// Whether the subscriptions' permissions must be rechecked now.
     ///
     /// # Errors
-    /// 401 `unauthenticated` if the credential has ended.
+    /// 401 `unauthenticated` if the credential has expired or was revoked.
     pub(super) fn poll_permissions(&mut self, context: &mut Context<'_>) -> Result<bool, ApiError> {
         let Some(caller) = self.caller.as_ref().filter(|caller| self.permissions.is_due(caller, context)) else {
             return Ok(false);
@@ -129,13 +132,13 @@ impl SocketAccess {
         Ok(true)
     }
 
-    /// The time that the credential has left, once, when it is time for `token_expiring`.
+    /// When it is time to warn the client that its credential expires, returns the remaining lifetime, once.
     pub(super) fn poll_warning(&mut self, context: &mut Context<'_>) -> Option<Duration> {
         self.warning.take_if(|warning| warning.poll(context).is_ready())?;
         self.caller.as_ref()?.time_left()
     }
 
-    /// Records an error of the socket with this request id, if it is a refusal.
+    /// Writes an audit event if `error` denied access.
     pub(super) fn audit(&self, state: &ApiState, request_id: &str, error: &ApiError) {
         if let Some(node) = state.started().filter(|_| is_refusal(error)) {
             let identity = self.caller.as_ref().map(Gateway::identity);

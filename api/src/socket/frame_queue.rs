@@ -1,5 +1,5 @@
-//! The frames of transactions take turns on their socket. Their results reach the socket's members, and the end of the
-//! socket aborts the transactions that it has begun.
+//! Runs a WebSocket's transaction frames one at a time, and applies their results to the socket's group members. When
+//! the socket closes, the transactions that it began are aborted.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,23 +20,24 @@ use crate::live::member::Member;
 use crate::live::uncommitted::Span;
 use crate::request::GroupMemberPath;
 
-/// The long transactions that a socket has begun and not ended.
+/// The maximum number of open multi-request transactions on one WebSocket.
 const OPEN_MAX: usize = 100;
 
 type Protocol = ProtocolState<Box<Feed>>;
 
-/// How far a frame moves a member of the socket.
+/// The consumer positions that a transaction frame commits for a group member that joined on this WebSocket.
 #[derive(Clone)]
 pub(super) struct MemberMove {
     sub: u32,
-    /// Its address tells the member from a later one with the same `sub`.
+    /// The group and member names. The `Arc` is compared by pointer, to distinguish this member from a later one that
+    /// reuses its subscription number.
     path: Arc<GroupMemberPath>,
     span: Span,
 }
 
 impl MemberMove {
-    /// Replaces `group.sub` by the names of its member. If the frame is wrong, `sub` stays or a cursor is invalid, and
-    /// the frame fails in its turn.
+    /// Replaces the subscription number in a transaction request (`group.sub`) with the group and member names. An
+    /// invalid number or cursor is left in place, so that the request fails when it is executed.
     pub(super) fn resolve(request: &mut TransactionRequest, protocol: &mut Protocol) -> Option<Self> {
         let group = match request {
             TransactionRequest::Execute(frame) => frame.group.as_mut()?,
@@ -59,7 +60,7 @@ impl MemberMove {
         protocol.get(self.sub).ok()?.feed.member().filter(|member| Arc::ptr_eq(&member.path, &self.path))
     }
 
-    /// Tells the member what has become of the frame.
+    /// Updates the group member's committed and uncommitted positions with the transaction frame's outcome.
     pub(super) fn settle(self, protocol: &mut Protocol, result: Result<Change, &ApiError>) {
         let Some(member) = self.member(protocol) else { return };
         match result {
@@ -76,18 +77,18 @@ impl MemberMove {
     }
 }
 
-/// A frame without an answer.
+/// A WebSocket transaction request that is waiting or running.
 struct QueuedFrame {
     id: u64,
-    /// `None` once it runs.
+    /// The request to execute; `None` once it has started running.
     request: Option<Box<TransactionRequest>>,
-    /// The long transaction of a step or a commit.
+    /// The open transaction that this frame writes to or commits, if any.
     transaction: Option<TransactionId>,
     moved: Option<MemberMove>,
     memory: Permit,
 }
 
-/// The answer to the frame with this id.
+/// The outcome of a WebSocket transaction request, with the request's id.
 pub(super) struct FrameResult {
     pub(super) id: u64,
     pub(super) result: Result<FrameOutput, ApiError>,
@@ -95,16 +96,16 @@ pub(super) struct FrameResult {
 
 #[derive(Default)]
 pub(super) struct FrameQueue {
-    /// The limit on the socket's requests in flight applies.
+    /// The transaction frames that await a response, in order. The socket's limit on requests in flight bounds them.
     queue: VecDeque<QueuedFrame>,
-    /// The work of the first frame.
+    /// The future that executes the frame at the front of the queue.
     running: Option<BoxFuture<'static, Result<FrameOutput, ApiError>>>,
     open: Vec<BegunTransaction>,
     is_closing: bool,
 }
 
 impl FrameQueue {
-    /// Queues a frame. `memory` counts its bytes until it is answered.
+    /// Queues a frame. `memory` stays reserved until the frame has a response.
     pub(super) fn push(&mut self, request: Box<TransactionRequest>, moved: Option<MemberMove>, memory: Permit) {
         let transaction = match &*request {
             TransactionRequest::Step(frame) => frame.transaction_id.parse().ok(),
@@ -118,16 +119,19 @@ impl FrameQueue {
         self.queue.is_empty() && self.open.is_empty()
     }
 
+    /// Checks that the group member `sub` has no transaction frame pending, before an `ack` commits its offsets.
+    ///
     /// # Errors
     /// 409 `transaction-conflict` if an `ack` could commit the records of a transaction that may still fail.
     pub(super) fn check_ack(&self, sub: u32) -> Result<(), ApiError> {
         if self.queue.iter().filter_map(|queued| queued.moved.as_ref()).any(|moved| moved.sub == sub) {
-            return Err(ApiError::new(ErrorCode::TransactionConflict, "a transaction of the member has no answer yet"));
+            let detail = "cannot commit offsets with ack yet; wait for the member's pending transaction to finish";
+            return Err(ApiError::new(ErrorCode::TransactionConflict, detail));
         }
         Ok(())
     }
 
-    /// The answer to the first frame; `None` if there is no frame.
+    /// Polls for the response to the oldest pending transaction request; `None` if there is none.
     pub(super) fn poll_next(
         &mut self,
         context: &mut Context<'_>,
@@ -149,7 +153,9 @@ impl FrameQueue {
         }))
     }
 
-    /// Checks the first frame against the results of all earlier ones.
+    /// Checks that the next queued transaction request may run. It is rejected if the socket is closing, if it would
+    /// exceed `OPEN_MAX` open transactions, if its group member's subscription has ended, or if its offsets would skip
+    /// records that the member consumed in another, uncommitted transaction.
     fn admit_first(
         &mut self,
         request: &TransactionRequest,
@@ -157,21 +163,23 @@ impl FrameQueue {
         protocol: &mut Protocol,
     ) -> Result<Transactor, ApiError> {
         if self.is_closing {
-            return Err(ApiError::new(ErrorCode::Draining, "the socket is closing"));
+            return Err(ApiError::new(ErrorCode::Draining, "the frame was not executed: the socket is closing"));
         }
         let gateway = settings.state.gateway()?.clone();
 
         self.open.retain(|open| open.expires_at > gateway.clock().bounds().earliest);
         if matches!(request, TransactionRequest::Begin(_)) && self.open.len() >= OPEN_MAX {
-            let detail = format!("a socket has at most {OPEN_MAX} open transactions");
+            let detail = format!("a socket can have at most {OPEN_MAX} open transactions");
             return Err(ApiError::new(ErrorCode::TooManyInFlight, detail).with("limit", OPEN_MAX));
         }
 
         let queued = &self.queue[0];
         if let Some(moved) = &queued.moved {
-            let ended = || ApiError::new(ErrorCode::UnknownMember, "the subscription has ended").within("/group");
+            let ended =
+                || ApiError::new(ErrorCode::UnknownMember, "the member's subscription has ended").within("/group");
             if moved.member(protocol).ok_or_else(ended)?.uncommitted.is_skipped(&moved.span.from, queued.transaction) {
-                let detail = "an earlier transaction of the member is not committed; repeat it, or ack its cursor";
+                let detail = "the member's earlier transaction has not committed; retry it, or ack its cursor to \
+                              skip its records";
                 return Err(ApiError::new(ErrorCode::TransactionConflict, detail).within("/group"));
             }
         }
@@ -208,14 +216,14 @@ impl FrameQueue {
         }
     }
 
-    /// Waits for the frame that runs, and refuses the others. Returns their answers.
+    /// Waits for the running transaction request and rejects the queued ones. Returns the responses to all of them.
     pub(super) async fn close(&mut self, settings: &SocketSettings, protocol: &mut Protocol) -> Vec<FrameResult> {
         self.is_closing = true;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some(answered) = poll_fn(|context| self.poll_next(context, settings, protocol)).await {
-            answers.push(answered);
+            responses.push(answered);
         }
-        answers
+        responses
     }
 
     /// Aborts the open transactions. If that fails, they end at their deadlines.

@@ -7,8 +7,8 @@
 //! | [`protocol`] | the rules of the protocol and the credit, without I/O |
 //! | [`subscribe`], [`produce`], [`transact`], [`work`] | carrying out requests |
 //! | [`transaction_frames`], [`frame_queue`] | the frames of transactions; their order, and their effect on members |
-//! | [`access`] | the caller: its credential, its quota, its refusals |
-//! | [`task`] | the loop |
+//! | [`access`] | the caller: authentication, quota, auditing |
+//! | [`task`] | the socket's event loop |
 
 mod access;
 mod frame_queue;

@@ -1,4 +1,5 @@
-//! `produce` on a socket. It takes the same path as over HTTP, so `produced` promises what status 200 does.
+//! Handles the WebSocket `produce` frame. It uses the same code as HTTP, so `produced` gives the same guarantees as
+//! status 200.
 
 use std::sync::Arc;
 
@@ -18,19 +19,19 @@ use crate::produce::submit::{AckOptions, BatchKind, read_condition, submit_batch
 use crate::request::{Handling, require_partition};
 use crate::schemas::offsets::ProduceResult;
 
-/// The fields of a [`ProducedFrame`] without its results take less than this.
+/// An upper bound on the size of a [`ProducedFrame`], excluding its per-record results.
 const ENVELOPE_BYTES: usize = 256;
 
-/// A request whose records are queued.
+/// A WebSocket produce request whose records have been submitted and await acknowledgement.
 pub(super) type Producing = BoxFuture<'static, Produced>;
 
-/// The answer to the request with this id.
+/// The outcome of a WebSocket produce request, with the request's id.
 pub(super) struct Produced {
     pub(super) id: u64,
     pub(super) result: Result<Vec<ProducedFrame>, ApiError>,
 }
 
-/// Checks the records and queues them in their partitions, behind those of earlier frames.
+/// Validates the records and queues them in their partitions, after the records of earlier frames.
 ///
 /// # Errors
 /// As over HTTP. Nothing was written.
@@ -46,7 +47,7 @@ pub(super) async fn submit(
     let partition = frame.partition.map(PartitionIndex::new);
     let has_batches = !batches.is_empty();
     if frame.records.is_some() == has_batches || has_batches && frame.producer.is_some() {
-        let detail = "a frame has records, or stored batches that name their producer themselves";
+        let detail = "send either records, or stored batches without the producer field";
         return Err(ApiError::invalid("/records", "exactly-one-of", detail));
     }
     match partition {
@@ -55,16 +56,16 @@ pub(super) async fn submit(
             return Err(ApiError::invalid(
                 "/partition",
                 "required",
-                "numbered records and stored batches need a partition",
+                "partition is required with producer and with stored batches",
             ));
         }
         None => {}
     }
     let producer = frame.producer.map(|it| FrameProducer { id: it.id, epoch: it.epoch, sequence: it.seq });
     let identity = frame_identity(frame.idempotency_key, producer, acks)?;
-    // The body of the same request over HTTP, so that a retry is recognised under another id, and on either transport.
+    // Build the equivalent HTTP body, so that a retry is recognised with a different frame id or over HTTP.
     let body = frame.records.map_or(batches, |records| format!(r#"{{"records":{}}}"#, records.get()).into());
-    // As over HTTP, the request counts until it is answered.
+    // As over HTTP, the request's memory stays reserved until it has a response.
     let memory = gateway.request_memory().admit(body.len())?;
     let options = ProduceOptions {
         identity,
@@ -89,7 +90,7 @@ pub(super) async fn submit(
     let pending = gateway.compute(work, submit).await??;
     let id = frame.id;
     let results_max = (settings.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES;
-    let answer = async move {
+    let response = async move {
         let retry_by = pending.retry_by();
         let _memory = memory;
         let mut produced =
@@ -100,10 +101,10 @@ pub(super) async fn submit(
         gateway.add_written_timestamps(&topic, &mut produced).await;
         Ok(frames(id, acks, &produced, places(&produced), results_max))
     };
-    Ok(Box::pin(async move { Produced { id, result: answer.await } }))
+    Ok(Box::pin(async move { Produced { id, result: response.await } }))
 }
 
-/// The first and the last record of stored batches.
+/// The results to report when a client produces whole batches: the positions of only the first and the last record.
 fn ends(produced: &ProduceResponse) -> impl Iterator<Item = ProduceResult> {
     let receipts = produced.partitions.iter().filter_map(|part| Some((part.partition.get(), part.receipt?)));
     receipts.flat_map(|(partition, receipt)| {

@@ -1,4 +1,5 @@
-//! The rules of a socket, without I/O: the order of frames, the numbers in use, and the credit of each subscription.
+//! The WebSocket protocol's state, without I/O: the allowed order of frames, the request ids and subscription numbers
+//! in use, and each subscription's credit.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -38,9 +39,9 @@ fn violation<T>(detail: &str) -> Result<T, Refusal> {
 pub(super) struct Flow {
     left: Credit,
     is_paused: bool,
-    /// The bytes that the next record is known to need.
+    /// The bytes of flow control credit that the client must have before the next record can be sent.
     needed: u64,
-    /// The most bytes that were left at any time.
+    /// The most bytes of flow control credit that the subscription has ever had at once.
     peak: u64,
 }
 
@@ -56,14 +57,14 @@ impl Flow {
         let sum =
             Credit { records: self.left.records.saturating_add(records), bytes: self.left.bytes.saturating_add(bytes) };
         if sum.records.max(sum.bytes) > NUMBER_MAX {
-            return violation("a credit stays below 2^53");
+            return violation("a subscription's total flow control credit must stay below 2^53");
         }
         self.left = sum;
         self.peak = self.peak.max(sum.bytes);
         Ok(())
     }
 
-    /// What the next frame may take.
+    /// How many records and bytes flow control allows in the next frame.
     pub(super) fn allowed(&self) -> Credit {
         if self.is_paused || self.left.bytes < self.needed.max(1) {
             Credit { records: 0, ..self.left }
@@ -72,14 +73,14 @@ impl Flow {
         }
     }
 
-    /// Takes a frame's cost, which is within [`Flow::allowed`].
+    /// Deducts a frame's records and bytes from the flow control credit. They must be within [`Flow::allowed`].
     pub(super) fn spend(&mut self, cost: Credit) {
         self.left = Credit { records: self.left.records - cost.records, bytes: self.left.bytes - cost.bytes };
         self.needed = 0;
     }
 
-    /// Allows nothing until `bytes` are left. Returns whether a client that only gives back what it has used would wait
-    /// for ever.
+    /// Blocks delivery until the flow control credit reaches `bytes`. Returns true if the credit has never been that
+    /// high, in which case a client that only replenishes what it used would wait forever.
     pub(super) fn wait_for(&mut self, bytes: u64) -> bool {
         self.needed = bytes;
         bytes > self.peak
@@ -97,9 +98,9 @@ pub(super) struct SocketSubscription<F> {
 #[derive(Debug)]
 pub(super) struct ProtocolState<F> {
     pub(super) is_greeted: bool,
-    /// It is the first one's turn to send.
+    /// The subscriptions in round-robin order. The first sends next.
     pub(super) subscriptions: VecDeque<SocketSubscription<F>>,
-    /// The ids of requests whose answer comes later.
+    /// The ids of the requests that await a response.
     pub(super) in_flight: HashSet<u64>,
 }
 
@@ -108,21 +109,21 @@ impl<F> ProtocolState<F> {
         Self { is_greeted: false, subscriptions: VecDeque::new(), in_flight: HashSet::new() }
     }
 
-    /// Checks a request, and applies what it changes in the flow control. The task carries out the rest.
+    /// Checks a client frame against the protocol's rules and updates flow control. The caller then executes the frame.
     pub(super) fn admit(&mut self, request: &Request) -> Result<(), Refusal> {
         if std::mem::replace(&mut self.is_greeted, true) == matches!(request, Request::Hello(_)) {
-            return violation("hello is the first frame, and comes once");
+            return violation("hello must be the first frame, and must be sent only once");
         }
         if request.id().is_some_and(|id| id > NUMBER_MAX || self.in_flight.contains(&id)) {
-            return violation("an id is below 2^53, and is not used again before its answer");
+            return violation("a request id must be below 2^53, and must not be reused before its response");
         }
         match request {
             Request::Hello(hello) if hello.subs.as_ref().is_some_and(|subs| subs.len() > SUBSCRIPTIONS_MAX) => {
-                violation("hello has too many subs")
+                violation("the hello frame lists more subscriptions in `subs` than one socket can have")
             }
             Request::Subscribe(frame) => self.admit_subscription(frame.sub),
             Request::Join(frame) => self.admit_subscription(frame.sub),
-            // The node may have ended a subscription while its credit was under way.
+            // The node may have ended the subscription while this credit frame was in transit.
             Request::Credit(frame) => self
                 .get(frame.sub)
                 .map_or(Ok(()), |it| it.flow.grant(frame.records.unwrap_or(0), frame.bytes.unwrap_or(0))),
@@ -137,7 +138,7 @@ impl<F> ProtocolState<F> {
             | Request::Settle(_)
                 if request.id().is_some() && self.in_flight.len() >= IN_FLIGHT_MAX =>
             {
-                Err(ApiError::new(ErrorCode::TooManyInFlight, "the socket has too many requests without an answer")
+                Err(ApiError::new(ErrorCode::TooManyInFlight, "too many requests in flight; wait for a response")
                     .into())
             }
             _ => Ok(()),
@@ -146,19 +147,21 @@ impl<F> ProtocolState<F> {
 
     fn admit_subscription(&mut self, number: u32) -> Result<(), Refusal> {
         if self.get(number).is_ok() {
-            return violation("another subscription has this sub");
+            return violation("this subscription number is already in use on the socket; choose another `sub`");
         }
         if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
             return Err(ApiError::invalid(
                 "/sub",
                 "too-many-subscriptions",
-                format!("a socket has at most {SUBSCRIPTIONS_MAX} subscriptions"),
+                format!("a socket can have at most {SUBSCRIPTIONS_MAX} subscriptions"),
             )
             .into());
         }
         Ok(())
     }
 
+    /// Looks up a subscription by the number that the client gave it.
+    ///
     /// # Errors
     /// 422 `validation-failed`.
     pub(super) fn get(&mut self, number: u32) -> Result<&mut SocketSubscription<F>, ApiError> {
@@ -193,7 +196,7 @@ mod tests {
         protocol
     }
 
-    /// An id in use closes the socket. Too many requests fail only the last one.
+    /// Reusing a pending request's id closes the socket. Exceeding the in-flight limit fails only the excess request.
     #[test]
     fn requests_in_flight_are_limited() {
         let mut protocol = subscribed();
@@ -209,8 +212,7 @@ mod tests {
     }
 
     proptest! {
-        /// A subscription may send exactly what its client has granted and not yet got, and no record while it is
-        /// paused.
+        /// A subscription may send exactly its unused flow control credit, and no record while it is paused.
         #[test]
         fn credit_is_never_exceeded(steps in prop::collection::vec((0..5_u8, 0..2_u8, 0..9_u64, 0..900_u64), 0..80)) {
             let mut protocol = subscribed();

@@ -1,4 +1,4 @@
-//! The frames that a client sends. Each is an object whose `op` names its kind.
+//! The frames that a WebSocket client sends. Each frame is a JSON object whose `op` field gives its type.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -55,7 +55,7 @@ pub(super) enum Request {
     Resume(ControlFrame),
     Unsubscribe(ControlFrame),
     Seek(SeekFrame),
-    /// With the batches of a binary message.
+    /// A `produce` frame, and the record batches that follow it in a binary message.
     Produce(Box<ProduceFrame>, Bytes),
     Transaction(Box<TransactionRequest>),
     Receive(Box<ReceiveFrame>),
@@ -69,7 +69,7 @@ pub(super) fn invalid_frame(detail: impl Into<String>) -> ApiError {
 }
 
 impl Request {
-    /// The `op` of its frame.
+    /// The request's type, as given in the frame's `op` field.
     pub(super) fn op(&self) -> &'static str {
         match self {
             Self::Hello(..) => "hello",
@@ -97,6 +97,8 @@ impl Request {
         }
     }
 
+    /// Parses a WebSocket message from the client.
+    ///
     /// # Errors
     /// `invalid-frame`, and as [`parse_json`].
     pub(super) fn parse(message: &Bytes, is_binary: bool) -> Result<Self, ApiError> {
@@ -106,12 +108,12 @@ impl Request {
         }
         let parts = if is_binary { split(message) } else { Some((&message[..], &[][..])) };
         let (json, batches) =
-            parts.ok_or_else(|| invalid_frame("a binary message begins with the length of its JSON, in 4 bytes"))?;
+            parts.ok_or_else(|| invalid_frame("a binary message must start with the 4-byte length of its JSON"))?;
         let Kind { op } =
-            serde_json::from_slice(json).map_err(|_| invalid_frame("a frame is a JSON object with the text 'op'"))?;
+            serde_json::from_slice(json).map_err(|_| invalid_frame("expected a JSON object with a string 'op'"))?;
         Ok(match op.as_str() {
             "produce" => Self::Produce(parse_json(json)?, message.slice_ref(batches)),
-            _ if !batches.is_empty() => return Err(invalid_frame("only produce has bytes after its JSON")),
+            _ if !batches.is_empty() => return Err(invalid_frame("only produce may have bytes after its JSON")),
             "hello" => Self::Hello(parse_json(json)?),
             "auth" => Self::Auth(parse_json(json)?),
             "subscribe" => Self::Subscribe(parse_json(json)?),
@@ -133,7 +135,7 @@ impl Request {
             "pong" => parse_json::<ClientPingFrame>(json).map(|_| Self::Pong)?,
             other => {
                 let meant = nearest(&other.chars().take(32).collect::<String>(), OPS);
-                return Err(invalid_frame(format!("op is one of {}", OPS.join(", "))).with_some("did_you_mean", meant));
+                return Err(invalid_frame(format!("valid ops: {}", OPS.join(", "))).with_some("did_you_mean", meant));
             }
         })
     }
@@ -156,23 +158,24 @@ impl Request {
     }
 }
 
-/// The first frame, within 5 seconds. The answer is `ready`; other frames can follow without waiting for it.
+/// The first frame, which must be sent within 5 seconds. The response is `ready`, but the client can send further
+/// frames without waiting for it.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct HelloFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: Option<u64>,
     /// The name of the client's program, for the node's log.
     #[schema(nullable = false)]
     pub(super) client: Option<String>,
-    /// A token, an API key or a JWT. It replaces the credential of the handshake. Without that, the frame has at most
-    /// 64 KiB.
+    /// A token, an API key or a JWT, which replaces the handshake's credential. If the handshake had no credential,
+    /// this frame is limited to 64 KiB.
     #[schema(nullable = false)]
     pub(super) token: Option<String>,
-    /// The largest message that the client takes. A record that does not fit is sent as `omitted`.
+    /// The largest message that the client accepts, in bytes. A record that does not fit is sent as `omitted`.
     #[schema(nullable = false, minimum = 32_768, maximum = 4_194_304, default = 32_768)]
     pub(super) max_message_bytes: Option<usize>,
     /// In the binary protocol: the codecs with which batches may stay compressed (`gzip`, `snappy`, `lz4`, `zstd`).
@@ -183,57 +186,57 @@ pub struct HelloFrame {
     pub(super) subs: Option<Vec<SubscribeFrame>>,
 }
 
-/// Replaces the socket's credential by another one of the same principal. The answer is `ok`. After an error the old
-/// one stays.
+/// Replaces the socket's credential with another for the same principal. The response is `ok`. On an error, the old
+/// credential remains in effect.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct AuthFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: Option<u64>,
     /// A token, an API key or a JWT.
     pub(super) token: String,
 }
 
-/// What the node may send before the client gives more credit.
+/// Flow control credit: how much the node may send before the client grants more.
 #[derive(Debug, Clone, Copy, Default, Deserialize, ToSchema)]
 pub(crate) struct LiveCredit {
-    /// Records.
+    /// The number of records that the node may send.
     #[schema(nullable = false, default = 256, maximum = 9_007_199_254_740_991_i64)]
     pub(super) records: Option<u64>,
-    /// Bytes of encoded records.
+    /// The number of bytes of encoded records that the node may send.
     #[schema(nullable = false, default = 262_144, maximum = 9_007_199_254_740_991_i64)]
     pub(super) bytes: Option<u64>,
 }
 
 with_filter_fields! {
     schema;
-    /// Follows a topic. The answer is `ok` with the first cursor.
+    /// Subscribes to a topic. The response is `ok` with the initial cursor.
     #[derive(Debug, Deserialize, ToSchema)]
     pub struct SubscribeFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
-        /// A number that the answer repeats.
+        /// A request id, which is echoed in the response.
         #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         pub(super) id: Option<u64>,
-        /// A number for the subscription that no other one on the socket has.
+        /// The subscription number, which the client chooses. It must be unique on the socket.
         pub(super) sub: u32,
         /// The topic.
         pub(super) topic: String,
-        /// Only these partitions. The default is all, also those that are added later.
+        /// Only these partitions. The default is all, including partitions added later.
         #[schema(nullable = false)]
         pub(super) partitions: Option<Vec<u32>>,
         #[schema(value_type = LiveStart, required = false)]
         pub(super) from: Option<LiveStart>,
         #[schema(value_type = LiveCredit, required = false)]
         pub(super) credit: Option<LiveCredit>,
-        /// The most records in one frame.
+        /// The maximum number of records in one frame.
         #[schema(nullable = false, minimum = 1)]
         pub(super) max_records: Option<u32>,
-        /// The shape of the values, as in `fetchRecords`.
+        /// How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`.
         #[schema(nullable = false, value_type = Option<String>, pattern = "^(auto|json|text|base64)$")]
         pub(super) encoding: Option<ValueShape>,
         ..FilterFields,
@@ -242,50 +245,50 @@ with_filter_fields! {
 
 with_filter_fields! {
     schema;
-    /// Joins a consumer group, and follows the partitions of the member. The answer is `ok`, then `assign`.
+    /// Joins a consumer group and streams the member's partitions. The response is `ok`, followed by `assign`.
     #[derive(Debug, Deserialize, ToSchema)]
     pub struct JoinFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
-        /// A number that the answer repeats.
+        /// A request id, which is echoed in the response.
         #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         pub(super) id: Option<u64>,
-        /// A number for the subscription that no other one on the socket has.
+        /// The subscription number, which the client chooses. It must be unique on the socket.
         pub(super) sub: u32,
         /// The group's name.
         pub(super) group: String,
         /// The member's name, such as a UUID.
         pub(super) member_id: String,
-        /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member
-        /// keeps its partitions.
+        /// The cursor after the last records that a rejoining member processed, over WebSocket or HTTP. Its offsets are
+        /// committed, and the member keeps its partitions.
         #[schema(nullable = false)]
         pub(super) cursor: Option<String>,
-        /// As in `joinGroup`.
+        /// The topics to read, as in `joinGroup`.
         #[schema(nullable = false)]
         pub(super) topics: Option<Vec<String>>,
-        /// As in `joinGroup`.
+        /// A regular expression for further topics to read, as in `joinGroup`.
         #[schema(nullable = false)]
         pub(super) topic_regex: Option<String>,
-        /// As in `joinGroup`.
+        /// Where the group starts in a topic that it has not read before, as in `joinGroup`.
         #[schema(nullable = false, value_type = Option<String>)]
         pub(super) offset_reset: Option<GroupReset>,
-        /// As in `joinGroup`.
+        /// How partitions are assigned to members, as in `joinGroup`.
         #[schema(nullable = false, value_type = Option<String>)]
         pub(super) assignor: Option<AssignorName>,
-        /// As in `joinGroup`.
+        /// The client's rack, for rack-aware assignment, as in `joinGroup`.
         #[schema(nullable = false)]
         pub(super) rack: Option<String>,
-        /// As in `joinGroup`.
+        /// The id for static membership, which stays the same across restarts, as in `joinGroup`.
         #[schema(nullable = false)]
         pub(super) instance_id: Option<String>,
-        /// As in `joinGroup`.
+        /// Whether to replace an active member with the same `instance_id`, as in `joinGroup`.
         #[schema(nullable = false)]
         pub(super) takeover: Option<bool>,
-        /// As in `joinGroup`.
+        /// The name of the client application, as in `joinGroup`.
         #[schema(nullable = false)]
         pub(super) client_id: Option<String>,
-        /// How long the member keeps its partitions without a socket, in ms.
+        /// How long the member keeps its partitions after it disconnects, in ms.
         #[schema(nullable = false)]
         pub(super) session_timeout_ms: Option<i32>,
         /// How long the member may process records without an `ack`, in ms.
@@ -293,83 +296,83 @@ with_filter_fields! {
         pub(super) max_poll_interval_ms: Option<i32>,
         #[schema(value_type = LiveCredit, required = false)]
         pub(super) credit: Option<LiveCredit>,
-        /// The most records in one frame.
+        /// The maximum number of records in one frame.
         #[schema(nullable = false, minimum = 1)]
         pub(super) max_records: Option<u32>,
-        /// The shape of the values, as in `fetchRecords`.
+        /// How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`.
         #[schema(nullable = false, value_type = Option<String>, pattern = "^(auto|json|text|base64)$")]
         pub(super) encoding: Option<ValueShape>,
         ..FilterFields,
     }
 }
 
-/// Adds to the credit of a subscription. It has no answer.
+/// Grants a subscription more flow control credit, so that the node can send more records. There is no response.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct CreditFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(super) sub: u32,
-    /// Records.
+    /// The number of additional records that the node may send.
     #[schema(nullable = false, default = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) records: Option<u64>,
-    /// Bytes of encoded records.
+    /// The number of additional bytes of encoded records that the node may send.
     #[schema(nullable = false, default = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) bytes: Option<u64>,
 }
 
-/// Commits the offsets of a member up to a cursor. The answer is `acked`.
+/// Commits a member's offsets up to a cursor. The response is `acked`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct AckFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: Option<u64>,
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(super) sub: u32,
-    /// The cursor of the last frame that is processed.
+    /// The cursor from the last frame that the client has processed. It encodes the offsets to commit.
     pub(super) cursor: String,
 }
 
-/// Pauses, resumes or ends a subscription. With `unsubscribe`, a member leaves its group. With an `id`, the answer is
-/// `ok`.
+/// Pauses, resumes or ends a subscription. With `unsubscribe`, a member leaves its group. If the frame has an `id`, the
+/// response is `ok`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct ControlFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: Option<u64>,
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(super) sub: u32,
 }
 
-/// Moves a subscription to a topic. Frames after the answer `ok` come from the new position.
+/// Moves a topic subscription to a new position. Frames after the `ok` response come from that position.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct SeekFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: Option<u64>,
-    /// The subscription.
+    /// The number that the client chose for the subscription.
     pub(super) sub: u32,
     pub(super) to: LiveStart,
 }
 
-/// Writes records, as `produceRecords` does. The answer is `produced`. Each partition writes the frames of a socket in
-/// order.
+/// Writes records, like `produceRecords`. The response is `produced`. Within each partition, a socket's frames are
+/// written in the order sent.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct ProduceFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
     /// The topic.
@@ -377,7 +380,7 @@ pub struct ProduceFrame {
     /// The partition of all records. It is required with `producer` and with stored batches.
     #[schema(nullable = false)]
     pub(super) partition: Option<u32>,
-    /// A condition, as in `produceToPartition`. It needs a partition.
+    /// Write only if the partition's records end at this offset, as in `produceToPartition`. Requires a partition.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expected_offset: Option<u64>,
     /// The records. In the binary protocol, stored batches can follow the frame instead.
@@ -385,36 +388,36 @@ pub struct ProduceFrame {
     pub(super) records: Option<Box<RawValue>>,
     #[schema(value_type = LiveProducer, required = false)]
     pub(super) producer: Option<LiveProducer>,
-    /// As the header `Idempotency-Key`.
+    /// A unique value that makes the request safe to retry, like the HTTP header `Idempotency-Key`.
     #[schema(nullable = false)]
     pub(super) idempotency_key: Option<String>,
-    /// As in `produceRecords`.
+    /// The acknowledgement to wait for (`all`, `leader` or `none`), as in `produceRecords`.
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(all|leader|none)$")]
     pub(super) acks: Option<AcksName>,
-    /// As in `produceRecords`.
+    /// Maximum time to wait for the acknowledgement, in ms.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) timeout_ms: Option<u64>,
 }
 
-/// Numbers the records of a partition, so that a frame can be sent again.
+/// The producer id, epoch and sequence, which make a frame for one partition safe to retry.
 #[derive(Debug, Deserialize, ToSchema)]
 pub(crate) struct LiveProducer {
-    /// As the header `Producer-Id`.
+    /// The producer's name, like the HTTP header `Producer-Id`.
     pub(super) id: String,
-    /// As the header `Producer-Epoch`.
+    /// The producer's epoch, like the HTTP header `Producer-Epoch`.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) epoch: u64,
-    /// As the header `Producer-Seq`.
+    /// The sequence number of the first record, like the HTTP header `Producer-Seq`.
     pub(super) seq: u32,
 }
 
-/// A `ping`, which the node answers with `pong`, or the optional answer to a `ping` of the node.
+/// A `ping`, to which the node responds with `pong`, or the client's optional response to the node's `ping`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct ClientPingFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// Any number. The answer repeats it.
+    /// Any number, which is echoed in the response.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) t: Option<i64>,
 }

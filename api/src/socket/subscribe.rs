@@ -1,4 +1,4 @@
-//! Opens the feeds of `subscribe` and `join`, with what the client has said in `hello`.
+//! Starts the subscriptions for `subscribe` and `join` frames, using the settings from the client's `hello`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::request::{GroupMemberPath, require_range};
 use crate::schemas::groups::JoinGroup;
 use crate::state::ApiState;
 
-/// What applies to all subscriptions of a socket.
+/// The settings that all of a socket's subscriptions share.
 pub(super) struct SocketSettings {
     pub(super) state: ApiState,
     cache: Arc<LiveCache>,
@@ -98,7 +98,7 @@ impl SocketSettings {
         let gateway = &options.gateway;
         let cursor = frame.cursor.map(|cursor| path.read_cursor(&cursor)).transpose()?;
         if let Some(cursor) = &cursor {
-            // The join may take partitions away, and their positions with them.
+            // Commit first, because the join may revoke partitions and their positions would be lost.
             gateway.heartbeat(&path.group, &path.member, cursor, true, Duration::ZERO).await?;
         }
         let joined =

@@ -1,5 +1,5 @@
-//! The task of a socket. In each round it takes the client's frames, asks the subscriptions for theirs, and writes
-//! once.
+//! The event loop of one WebSocket. Each round reads the client's frames, collects the subscriptions' frames, and then
+//! writes once.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -40,13 +40,13 @@ use crate::state::ApiState;
 
 const HELLO_TIME: Duration = Duration::from_secs(5);
 const PING_MS: u64 = 20_000;
-/// A round ends after so many messages of the client, or when the wire has no room.
+/// The maximum number of client messages that the event loop handles before it writes its output.
 const ROUND_MESSAGES: usize = 64;
 
 struct Task {
     wire: Wire,
     settings: SocketSettings,
-    /// The trusted gateway, for the node's time and its stop. Requests use the gateway in `settings`.
+    /// The node's own `Gateway`, used only for the clock and for shutdown. Requests use the caller's, in `settings`.
     gateway: Gateway,
     access: SocketAccess,
     /// The id of the request that opened the socket.
@@ -54,16 +54,17 @@ struct Task {
     protocol: ProtocolState<Box<Feed>>,
     producing: FuturesUnordered<Producing>,
     working: FuturesUnordered<WorkFuture>,
-    /// No quota holds these back, or their leases would end.
+    /// Pending acknowledgements of queue records. Quotas never delay them, because the worker's leases on the records
+    /// could expire.
     settling: FuturesUnordered<WorkFuture>,
     frame_queue: FrameQueue,
-    /// The end of the time for `hello`, then the next ping.
+    /// The timer for the client's initial `hello` frame, which is then reused for the next ping.
     timer: Pin<Box<Sleep>>,
-    /// Counts the messages that are being written.
+    /// Reserves memory for the messages that are being written.
     sending: Option<Permit>,
 }
 
-/// Serves a socket to its end.
+/// Serves a socket until it closes.
 pub(crate) async fn serve(
     mut wire: Wire,
     state: ApiState,
@@ -138,7 +139,8 @@ impl Task {
         }
     }
 
-    /// The next message of the client, or `None` when the round has something to write.
+    /// Polls for the client's next message. Returns `None` when it is time to flush the output: no further message has
+    /// arrived, `ROUND_MESSAGES` have been handled, or the output buffer is full.
     fn poll_round(&mut self, context: &mut Context<'_>, messages: usize) -> Poll<Result<Option<Received>, SocketEnd>> {
         self.poll_access(context)?;
         let has_room = messages < ROUND_MESSAGES && self.wire.has_room();
@@ -180,7 +182,7 @@ impl Task {
         if messages > 0 || self.wire.queued_bytes() > 0 { Poll::Ready(Ok(None)) } else { Poll::Pending }
     }
 
-    /// Ends the socket with its credential, and each subscription with its right.
+    /// Closes the socket if its credential is no longer valid, and ends subscriptions that have lost their permission.
     fn poll_access(&mut self, context: &mut Context<'_>) -> Result<(), SocketEnd> {
         let is_due = self.access.poll_permissions(context).map_err(|error| self.violation(None, &error))?;
         while is_due
@@ -200,13 +202,14 @@ impl Task {
         Ok(())
     }
 
-    /// Members are pinged more often, because the answer is their sign of life.
+    /// The time of the next ping. A socket with group members is pinged at least once per group heartbeat interval,
+    /// because the pong shows that the client is alive.
     fn next_ping(&mut self) -> Instant {
         let intervals = self.protocol.subscriptions.iter_mut().filter_map(|it| Some(it.feed.member()?.interval()));
         Instant::now() + intervals.fold(Duration::from_millis(PING_MS), Duration::min)
     }
 
-    /// Queues frames of the subscriptions in turn, until the round is full or none has one.
+    /// Queues frames from the subscriptions round-robin, until the output buffer is full or none has a frame.
     fn poll_feeds(&mut self, context: &mut Context<'_>) -> Result<(), SocketEnd> {
         for _ in 0..self.protocol.subscriptions.len() {
             let Some(mut subscription) = self.protocol.subscriptions.pop_front_if(|_| self.wire.has_room()) else {
@@ -238,7 +241,7 @@ impl Task {
                 }
                 Effect::Spent(cost) => flow.spend(cost),
                 Effect::Answered(id) => _ = self.protocol.in_flight.remove(&id),
-                // After a gap or another assignment, another record is next.
+                // After a gap or a new assignment the next record differs, so reset the credit that it needs.
                 Effect::None | Effect::CaughtUp => _ = flow.wait_for(0),
             }
             self.wire.queue(&frame.bytes, self.settings.is_binary);
@@ -246,7 +249,8 @@ impl Task {
         Ok(())
     }
 
-    /// Reports why a subscription has ended. Some errors also close the socket, if it has nothing else to do.
+    /// Sends the error that ended a subscription. If the socket has no other subscription or pending request,
+    /// `unauthenticated`, `forbidden`, `fenced-member-epoch` and `topic-not-found` also close the socket.
     fn end_subscription(
         &mut self,
         mut subscription: SocketSubscription<Box<Feed>>,
@@ -282,7 +286,7 @@ impl Task {
         let request = match is_binary == self.settings.is_binary {
             true => Request::parse(&bytes, is_binary),
             false => {
-                Err(invalid_frame("tidegate.v1.json has only text messages, and tidegate.v1.bin only binary ones"))
+                Err(invalid_frame("use text messages with tidegate.v1.json, and binary messages with tidegate.v1.bin"))
             }
         };
         let mut bytes = bytes.len();
@@ -315,7 +319,7 @@ impl Task {
         Ok(())
     }
 
-    /// Applies the caller's scope and quota to a request of so many bytes.
+    /// Checks a request of size `bytes` against the scope of the caller's token, and charges it to the caller's quota.
     fn admit(&self, request: &Request, bytes: usize) -> Result<(), ApiError> {
         self.access.require_scope_rule(request.op())?;
         if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
@@ -324,7 +328,7 @@ impl Task {
         Ok(())
     }
 
-    /// Carries out a request of so many bytes. Those that it contains are added to `later`, the last one first.
+    /// Executes a request of size `bytes`. Nested requests, such as `hello.subs`, go into `later` in reverse order.
     async fn carry_out(
         &mut self,
         request: Request,
@@ -405,7 +409,7 @@ impl Task {
         Ok(())
     }
 
-    /// Admits a request of so many bytes to a queue.
+    /// Checks the limits for a queue worker's request of size `bytes`, and returns the state needed to execute it.
     fn worker(&self, kind: RequestKind, bytes: usize) -> Result<Worker, ApiError> {
         self.access.admit(kind, bytes)?;
         let SocketSettings { state, is_binary, max_message_bytes, .. } = &self.settings;
@@ -415,7 +419,7 @@ impl Task {
     fn ack(&mut self, frame: AckFrame) -> Result<(), ApiError> {
         self.frame_queue.check_ack(frame.sub)?;
         let Some(member) = self.protocol.get(frame.sub)?.feed.member() else {
-            let detail = "only the member of a group commits; others keep their cursor";
+            let detail = "only a group member can ack; for a topic subscription, store the cursor in the client";
             return Err(ApiError::invalid("/sub", "not-a-member", detail));
         };
 
@@ -438,7 +442,8 @@ impl Task {
         Ok(())
     }
 
-    /// Ends a subscription, if it still exists. A member commits what its client has acknowledged.
+    /// Ends a subscription, if it still exists. If it is a group member, the offsets that the client has acknowledged
+    /// are committed.
     async fn unsubscribe(&mut self, sub: u32, leaves: bool) -> Result<(), ApiError> {
         let Some(mut feed) = self.protocol.remove(sub) else { return Ok(()) };
         let Some(member) = feed.member() else { return Ok(()) };
@@ -478,7 +483,8 @@ impl Task {
         }
     }
 
-    /// Lets the running frame finish, because it may begin a transaction. Then aborts the open ones.
+    /// Aborts the socket's open transactions. It first waits for the running transaction request, because that request
+    /// may begin a new transaction.
     async fn end_transactions(&mut self) {
         for answered in self.frame_queue.close(&self.settings, &mut self.protocol).await {
             self.answer_transaction(answered);
@@ -488,16 +494,16 @@ impl Task {
         }
     }
 
-    /// Ends the subscriptions and closes the socket. A stopping node first answers the records that it has queued.
+    /// Ends the subscriptions and closes the socket. A stopping node first responds to the produces that it has queued.
     async fn finish(mut self, end: SocketEnd) {
-        // Without its standing the node reaches no coordinator. The client commits through another node.
+        // With an expired node lease, no coordinator is reachable. The client commits through another node.
         if end != SocketEnd::LEASE_EXPIRED {
             self.end_transactions().await;
         }
         while let Some(number) =
             self.protocol.subscriptions.front().map(|it| it.number).filter(|_| end != SocketEnd::LEASE_EXPIRED)
         {
-            // An acknowledgement with an id has got the error.
+            // Any `ack` with an id has already been sent the error.
             let _ = self.unsubscribe(number, false).await;
         }
         if end == SocketEnd::DRAINING {
@@ -532,7 +538,7 @@ impl Task {
     }
 
     fn violation(&mut self, id: Option<u64>, error: &ApiError) -> SocketEnd {
-        // With the id of a request in flight, the problem would say that nothing of that one was written.
+        // Omit the id of a request in flight, or the error would imply that that request wrote nothing.
         self.send_error(id.filter(|id| !self.protocol.in_flight.contains(id)), None, error);
         match error.code() {
             code @ ErrorCode::Unauthenticated => SocketEnd::Close(4401, code),

@@ -1,4 +1,4 @@
-//! Carries out one frame of a transaction. It takes the same path as over HTTP.
+//! Executes one transaction frame, using the same code as the HTTP routes.
 
 use tidegate_cluster::{Acks, BegunTransaction, Gateway, Work};
 use tidegate_types::TransactionId;
@@ -15,18 +15,18 @@ use crate::records::read_error::UnknownFields;
 use crate::request::read_transaction_id;
 use crate::schemas::transactions::{BeginTransaction, ProducedPart, TransactionCommitted, WriteStep};
 
-/// The fields of an answer without its parts take less than this.
+/// An upper bound on the size of a transaction's response frame, excluding the `produced` list.
 const ENVELOPE_BYTES: usize = 256;
-/// A part without its topic and its results takes less than this.
+/// An upper bound on the size of one entry in a response's `produced` list, excluding its topic name and offsets.
 const PART_BYTES: usize = 32;
 
-/// A frame that has succeeded.
+/// The result of a successful WebSocket transaction request.
 pub(super) struct FrameOutput {
     pub(super) frames: Vec<TransactionResponse>,
     pub(super) change: Change,
 }
 
-/// What a frame has done.
+/// A frame's effect on its transaction.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Change {
     Executed,
@@ -36,18 +36,20 @@ pub(super) enum Change {
     Aborted { id: TransactionId, is_audited: bool },
 }
 
-/// What a frame needs of its socket.
+/// The socket state that is needed to execute a frame.
 pub(super) struct Transactor {
     pub(super) gateway: Gateway,
     pub(super) json_depth: usize,
     pub(super) max_message_bytes: usize,
-    /// The size of the frame.
+    /// The size of the request frame, in bytes.
     pub(super) bytes: usize,
 }
 
 impl Transactor {
+    /// Executes one transaction request from a WebSocket.
+    ///
     /// # Errors
-    /// As over HTTP.
+    /// The same as for the equivalent HTTP request.
     pub(super) async fn run(self, request: TransactionRequest) -> Result<FrameOutput, ApiError> {
         match request {
             TransactionRequest::Execute(frame) => self.execute(frame).await,
@@ -87,8 +89,8 @@ impl Transactor {
         let options = read_options(&BeginTransaction { timeout_ms, transactional_id, epoch })?;
         let begun = self.gateway.begin_transaction(options).await?;
 
-        let answer = BegunFrame { id, transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
-        Ok(FrameOutput { frames: vec![TransactionResponse::Begun(answer)], change: Change::Begun(begun) })
+        let response = BegunFrame { id, transaction_id: begun.id.to_string(), expires_at: begun.expires_at.millis() };
+        Ok(FrameOutput { frames: vec![TransactionResponse::Begun(response)], change: Change::Begun(begun) })
     }
 
     async fn step(&self, frame: StepFrame) -> Result<FrameOutput, ApiError> {
@@ -108,8 +110,8 @@ impl Transactor {
         self.gateway.compute(Work::Bytes(self.bytes), read).await?
     }
 
-    fn committed(&self, id: u64, answer: TransactionCommitted, duplicate: bool) -> Vec<TransactionResponse> {
-        let TransactionCommitted { transaction_id, state, visible, durability, produced } = answer;
+    fn committed(&self, id: u64, response: TransactionCommitted, duplicate: bool) -> Vec<TransactionResponse> {
+        let TransactionCommitted { transaction_id, state, visible, durability, produced } = response;
         self.divide(produced, |produced, more| {
             let transaction_id = transaction_id.clone();
             let frame = CommittedFrame { id, transaction_id, state, visible, durability, produced, more, duplicate };
@@ -117,7 +119,8 @@ impl Transactor {
         })
     }
 
-    /// Divides results among frames that fit into a message. `frame` gets its parts and its field `more`.
+    /// Splits a transaction's produce results across frames that each fit the message size limit. `frame` builds a
+    /// frame from some of the results and a flag that says whether more follow.
     fn divide<F>(&self, parts: Vec<ProducedPart>, frame: impl Fn(Vec<ProducedPart>, Option<bool>) -> F) -> Vec<F> {
         let mut frames = Vec::new();
         let mut taken = Vec::new();

@@ -1,4 +1,4 @@
-//! The frames of transactions, in both directions.
+//! The WebSocket request and response frames for transactions.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -41,17 +41,18 @@ pub(super) enum TransactionResponse {
     Aborted(AbortedFrame),
 }
 
-/// As `executeTransaction`. The answer is `committed`. A socket carries out the frames of transactions one after the
-/// other.
+/// Writes and commits a transaction in one request, like `executeTransaction`. The response is `committed`. A socket
+/// executes its transaction frames one at a time.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct ExecuteFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
-    /// The records, in parts. All parts together have the limits of one produce, and at most 1,000 partitions.
+    /// The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one
+    /// produce request and write to at most 1,000 partitions.
     #[schema(nullable = false, max_items = 1000)]
     pub(super) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
@@ -61,51 +62,55 @@ pub struct ExecuteFrame {
     /// The time until the transaction is aborted, in ms; by default 10000. More than 60000 needs a `transactional_id`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(super) timeout_ms: Option<u64>,
-    /// The name under which the transaction runs. A name has one transaction at a time.
+    /// The transactional id to use. Each id can have one open transaction at a time.
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub(super) transactional_id: Option<String>,
-    /// With `transactional_id`: the result of `claimTransactionalId`. An older epoch gets 409 `producer-fenced`.
+    /// With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409
+    /// `producer-fenced`.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) epoch: Option<i64>,
-    /// As the header `Idempotency-Key`.
+    /// A unique value that makes the request safe to retry, like the HTTP header `Idempotency-Key`.
     #[schema(nullable = false)]
     pub(super) idempotency_key: Option<String>,
 }
 
-/// As `beginTransaction`. The answer is `begun`. If the socket ends, the transaction is aborted.
+/// Begins a multi-request transaction, like `beginTransaction`. The response is `begun`. If the socket closes, the
+/// transaction is aborted.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct BeginFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
     /// The time until the transaction is aborted, in ms; by default 30000. More than 60000 needs a `transactional_id`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(super) timeout_ms: Option<u64>,
-    /// The name under which the transaction runs. A name has one transaction at a time.
+    /// The transactional id to use. Each id can have one open transaction at a time.
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub(super) transactional_id: Option<String>,
-    /// With `transactional_id`: the result of `claimTransactionalId`. An older epoch gets 409 `producer-fenced`.
+    /// With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409
+    /// `producer-fenced`.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) epoch: Option<i64>,
 }
 
-/// As `writeTransactionStep`. The answer is `stepped`.
+/// Writes to an open transaction, like `writeTransactionStep`. The response is `stepped`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct StepFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
     /// The transaction's id.
     pub(super) transaction_id: String,
-    /// The step's number, counted from 0.
+    /// The number of this write request (step) within the transaction, counted from 0.
     pub(super) step: u32,
-    /// The records, in parts. All parts together have the limits of one produce, and at most 1,000 partitions.
+    /// The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one
+    /// produce request and write to at most 1,000 partitions.
     #[schema(nullable = false, max_items = 1000)]
     pub(super) produce: Option<Vec<TransactionPart>>,
     #[schema(value_type = TransactionGroup, required = false)]
@@ -114,35 +119,35 @@ pub struct StepFrame {
     pub(super) queue: Option<TransactionQueue>,
 }
 
-/// As `commitTransaction`. The answer is `committed`.
+/// Commits an open transaction, like `commitTransaction`. The response is `committed`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct CommitFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
     /// The transaction's id.
     pub(super) transaction_id: String,
-    /// The number of the transaction's steps, so that a lost step cannot be left out.
+    /// The number of write requests (steps) sent in this transaction. The commit fails if one of them was lost.
     pub(super) steps: u32,
 }
 
-/// As `abortTransaction`. The answer is `aborted`.
+/// Aborts an open transaction, like `abortTransaction`. The response is `aborted`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub struct AbortFrame {
     #[serde(default, rename = "op")]
     #[schema(ignore, value_type = String)]
     _op: IgnoredAny,
-    /// A number that the answer repeats.
+    /// A request id, which is echoed in the response.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
     /// The transaction's id.
     pub(super) transaction_id: String,
 }
 
-/// A transaction is open.
+/// Confirms that a transaction is open.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "begun")]
 pub struct BegunFrame {
@@ -151,28 +156,28 @@ pub struct BegunFrame {
     pub(super) id: u64,
     /// The transaction's id.
     pub(super) transaction_id: String,
-    /// Its deadline, in ms since 1970-01-01 UTC.
+    /// The transaction's deadline, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expires_at: i64,
 }
 
-/// A step is written.
+/// Confirms that a `step` frame was written to its open transaction.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "stepped")]
 pub struct SteppedFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(super) id: u64,
-    /// The result of each part.
+    /// The offsets written for each entry of the request's `produce` list.
     pub(super) produced: Vec<ProducedPart>,
-    /// `true` if the results continue in the next frame, because they do not fit into one message. A part can be
-    /// divided between frames.
+    /// `true` if the results continue in the next frame, because they do not fit into one message. One entry of
+    /// `produced` can be split between frames.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) more: Option<bool>,
 }
 
-/// A transaction is committed.
+/// Confirms that a transaction was committed.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "committed")]
 pub struct CommittedFrame {
@@ -181,26 +186,26 @@ pub struct CommittedFrame {
     pub(super) id: u64,
     /// The transaction's id.
     pub(super) transaction_id: String,
-    /// `committed`.
+    /// The transaction's state, which is always `committed`.
     pub(super) state: &'static str,
-    /// Whether every later read has the records and the offsets. Otherwise they appear later, for example after an
-    /// older transaction has ended.
+    /// Whether the records and offsets are already visible to every read. If not, they become visible later, for
+    /// example when an older transaction ends.
     pub(super) visible: bool,
-    /// The weakest durability of the topics: `replicated` or `fsync`.
+    /// The weakest durability among the topics that the transaction wrote to: `replicated` or `fsync`.
     pub(super) durability: &'static str,
-    /// The result of each part of an `execute`. Empty for a long transaction, and for a duplicate whose results are no
-    /// longer in memory.
+    /// The offsets written for each entry of the request's `produce` list. Empty for a multi-request transaction, and
+    /// for a retry whose original results are no longer in memory.
     pub(super) produced: Vec<ProducedPart>,
-    /// `true` if the results continue in the next frame, because they do not fit into one message. A part can be
-    /// divided between frames.
+    /// `true` if the results continue in the next frame, because they do not fit into one message. One entry of
+    /// `produced` can be split between frames.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) more: Option<bool>,
-    /// Whether an earlier request with the same key has committed it.
+    /// Whether an earlier request with the same idempotency key had already committed the transaction.
     pub(super) duplicate: bool,
 }
 
-/// A transaction is aborted.
+/// Confirms that a transaction was aborted.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "aborted")]
 pub struct AbortedFrame {
@@ -209,8 +214,8 @@ pub struct AbortedFrame {
     pub(super) id: u64,
     /// The transaction's id.
     pub(super) transaction_id: String,
-    /// `aborted`.
+    /// The transaction's state, which is always `aborted`.
     pub(super) state: &'static str,
-    /// Why it is aborted, as in `getTransaction`. It may have been aborted before the request.
+    /// Why the transaction was aborted, as in `getTransaction`. It may have been aborted before this request.
     pub(super) reason: &'static str,
 }

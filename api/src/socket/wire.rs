@@ -1,10 +1,10 @@
-//! The messages of a WebSocket: their size, their memory, their time, and the close.
+//! Reads and writes WebSocket messages, enforces their size, memory and time limits, and closes the socket.
 //!
 //! tungstenite runs on a [`Meter`], which sees the bytes of unfinished messages and whether a write makes progress.
 //! axum's extractor hides the connection, so it is not used.
 //!
-//! The messages of a round go to the connection from a buffer that lives only for that round. tungstenite's own buffer
-//! would stay with each socket, and is not in the processor's cache when the next round comes.
+//! Each round's messages are written from a buffer that lives only for that round. tungstenite's own buffer would stay
+//! allocated for every socket, and would no longer be in the CPU cache by the next round.
 
 use std::io::{self, Cursor};
 use std::pin::{Pin, pin};
@@ -26,19 +26,19 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data, OpC
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-/// The size of a client's message, unless bodies have a lower limit.
+/// The maximum size of a client message, unless the limit for request bodies is lower.
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
-/// The size of the message of a client that has presented no credential yet. It stays below [`KEPT_BYTES_MAX`], so that
-/// such clients cannot take the memory of others.
+/// The maximum message size for a client that has not authenticated yet. It is below [`KEPT_BYTES_MAX`], so that such
+/// clients cannot use up other clients' memory.
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
-/// Each socket has a buffer of this size, and clears it for each read.
+/// The size of each WebSocket's read buffer, which is cleared for every read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
-/// A round ends when so many bytes are queued.
+/// The amount of queued output at which the event loop stops adding messages and writes to the socket.
 const ROUND_BYTES: usize = 64 << 10;
-/// tungstenite's buffers never shrink. If they have held more than this, they count in the node's memory until they are
+/// The size above which tungstenite's buffers, which never shrink, count against the node's memory limit until they are
 /// replaced.
 const KEPT_BYTES_MAX: usize = 96 << 10;
-/// A client that takes no byte for this time is too slow.
+/// A client that reads nothing for this long is considered too slow.
 const STALL: Duration = Duration::from_secs(10);
 /// How long the close frame waits for a client that does not read.
 const CLOSE_TIME: Duration = Duration::from_secs(120);
@@ -50,7 +50,7 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 pub(super) enum SocketEnd {
     /// The client has closed the socket, or the connection is broken.
     ByClient,
-    /// The node closes it with this code. The reason is the name of the error.
+    /// The node closes the socket with this WebSocket close code, and with the error's name as the close reason.
     Close(u16, ErrorCode),
 }
 
@@ -67,13 +67,13 @@ pub(super) enum Received {
         bytes: Bytes,
         is_binary: bool,
     },
-    /// A ping or a pong. The next flush sends the answer to a ping.
+    /// A ping or a pong. The next flush responds to a ping.
     Control,
 }
 
-/// The connection, with counters.
+/// A connection wrapper that tracks the size of incoming messages and the progress of writes, to enforce limits.
 struct Meter {
-    /// `None` after the connection has moved to another meter.
+    /// The underlying connection; `None` after it has been moved to a new `Meter`.
     io: Option<TokioIo<Upgraded>>,
     written: u64,
     arrival: FrameTracker,
@@ -84,22 +84,22 @@ struct Meter {
     is_unknown: bool,
 }
 
-/// Follows the frames in a client's bytes.
+/// Tracks WebSocket frame boundaries in the bytes from the client.
 #[derive(Debug, Default)]
 struct FrameTracker {
     header: Vec<u8>,
-    /// The rest of the present frame's payload.
+    /// The number of payload bytes of the current frame that have yet to arrive.
     left: u64,
     is_control: bool,
     /// Whether a message waits for its last fragment.
     is_fragmented: bool,
-    /// The bytes of the message that has begun last.
+    /// The bytes received so far of the most recent message.
     message_bytes: usize,
 }
 
 impl FrameTracker {
-    /// Returns the size of the largest message that `bytes` belong to, as far as it has arrived. tungstenite refuses
-    /// wrong frames.
+    /// Tracks newly received `bytes`, and returns the size so far of the largest message that they belong to. Invalid
+    /// frames are left for tungstenite to reject.
     fn add(&mut self, mut bytes: &[u8]) -> usize {
         let mut largest = 0;
         while let [first, rest @ ..] = bytes {
@@ -157,10 +157,10 @@ pub(crate) struct Wire {
     /// The frames that wait for a flush, and how far they are written.
     queued: Cursor<Vec<u8>>,
     pub(super) received_bytes_max: usize,
-    /// The time that a message may take to arrive, and its timer.
+    /// The time limit for receiving one WebSocket message. The next field is its timer.
     message_time: Duration,
     arriving: Option<Pin<Box<Sleep>>>,
-    /// Whether tungstenite holds no byte of the client.
+    /// Whether tungstenite has no buffered input.
     is_drained: bool,
 }
 
@@ -185,7 +185,7 @@ impl Wire {
         }
     }
 
-    /// Names the caller in whose share the buffers count; `None` if the client has yet to present a credential.
+    /// Sets the caller whose per-user limit the buffers count against; `None` if the client has not authenticated yet.
     pub(super) fn set_caller(&mut self, caller: Option<&Gateway>) {
         let meter = self.socket.get_mut();
         meter.is_unknown = caller.is_none();
@@ -227,12 +227,12 @@ impl Wire {
         self.queued.remaining()
     }
 
-    /// Whether the round can take another message.
+    /// Whether another message can be queued before the output has to be flushed.
     pub(super) fn has_room(&self) -> bool {
         self.queued_bytes() < ROUND_BYTES
     }
 
-    /// Queues a message. A text must be UTF-8; it is not checked again.
+    /// Queues an outgoing message. The caller must ensure that a text message is valid UTF-8.
     pub(super) fn queue(&mut self, payload: &[u8], is_binary: bool) {
         self.queue_frame(OpCode::Data(if is_binary { Data::Binary } else { Data::Text }), payload);
     }
@@ -247,7 +247,7 @@ impl Wire {
         let bytes = header.len(length) + payload.len();
         let out = self.queued.get_mut();
         if out.capacity() - out.len() < bytes {
-            // Many rounds have one frame. The others grow in large steps, because growing copies them.
+            // Many rounds have only one frame. After the first, grow in large steps, because growing copies the buffer.
             out.reserve_exact(bytes + if out.is_empty() { 0 } else { ROUND_BYTES });
         }
 
@@ -260,8 +260,8 @@ impl Wire {
         self.queued = Cursor::default();
     }
 
-    /// Writes the queued messages. Nothing is read meanwhile, so the answers to a client that does not read cannot pile
-    /// up.
+    /// Writes the queued messages. Nothing is read meanwhile, so responses cannot pile up for a client that does not
+    /// read.
     pub(super) async fn flush(&mut self) -> Result<(), SocketEnd> {
         loop {
             let written = self.socket.get_ref().written;
@@ -302,7 +302,7 @@ impl Wire {
         unless_stopping(&self.gateway, timeout(CLOSE_TIME, close)).await;
     }
 
-    /// Returns each message to the client.
+    /// Echoes every message back to the client.
     #[cfg(feature = "echo")]
     pub(crate) async fn echo(mut self) {
         let end = loop {
@@ -319,15 +319,15 @@ impl Wire {
     }
 }
 
-/// Writes the frames that tungstenite has made, and then the queued ones. A cancelled call can be repeated. Nothing may
-/// be read before that, because tungstenite could write a pong into a frame.
+/// Writes tungstenite's own frames, and then the queued frames. If this is cancelled, call it again before reading
+/// anything, because a read could make tungstenite write a pong in the middle of a frame.
 async fn write(socket: &mut WebSocketStream<Meter>, queued: &mut Cursor<Vec<u8>>) -> Result<(), Error> {
     socket.flush().await?;
     socket.get_mut().write_all_buf(queued).await?;
     Ok(socket.get_mut().flush().await?)
 }
 
-/// `None` if `work` delays the node's stop for too long.
+/// Awaits `work`, but gives up and returns `None` if it delays the node's shutdown for more than `DRAIN_TIME`.
 async fn unless_stopping<T>(gateway: &Gateway, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     tokio::select! {

@@ -1,4 +1,4 @@
-//! The frames of queues. They are the requests of HTTP, and several can wait on one socket.
+//! The WebSocket frames for queue workers. They mirror the HTTP requests, and several can be pending on one socket.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -19,38 +19,39 @@ use crate::schemas::work::{
 };
 use crate::state::ApiState;
 
-/// The fields of an answer without its lists take less than this.
+/// An upper bound on the size of a response, excluding its lists.
 const ENVELOPE_BYTES: usize = 256;
-/// A result takes less than this.
+/// An upper bound on the size of one acknowledgement result.
 const RESULT_BYTES: usize = 192;
 
 with_receive_fields! {
-    /// Leases records of a queue, as `receiveRecords`. The answer is `jobs`.
+    /// Leases records from a queue, like `receiveRecords`. The response is `jobs`.
     #[derive(Debug, Deserialize, ToSchema)]
     pub struct ReceiveFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
-        /// A number that the answer repeats.
+        /// A request id, which is echoed in the response.
         #[schema(maximum = 9_007_199_254_740_991_i64)]
         pub(super) id: u64,
         /// The queue's name.
         queue: String,
-        /// As the header `Idempotency-Key`. It also works on another socket, and over HTTP.
+        /// Like the `Idempotency-Key` header. The retry can also be sent on another socket, or over HTTP.
         #[schema(nullable = false, min_length = 1, max_length = 255)]
         idempotency_key: Option<String>,
     }
 }
 
 with_ack_fields! {
-    /// Takes verdicts, as `settleRecords`. The answer is `settled`. A frame has one verdict for each 192 bytes of
-    /// `max_message_bytes`: by default 169.
+    /// Acknowledges queue records, like `settleRecords`. The response is `settled`. Because the results must fit in one
+    /// message, a frame can have one acknowledgement per 192 bytes of `max_message_bytes` (169 acknowledgements by
+    /// default).
     #[derive(Debug, Deserialize, ToSchema)]
     pub struct SettleFrame {
         #[serde(default, rename = "op")]
         #[schema(ignore, value_type = String)]
         _op: IgnoredAny,
-        /// A number that the answer repeats.
+        /// A request id, which is echoed in the response.
         #[schema(maximum = 9_007_199_254_740_991_i64)]
         pub(super) id: u64,
         /// The queue's name.
@@ -58,55 +59,56 @@ with_ack_fields! {
     }
 }
 
-/// The answer to `receive`, or a part of it. A record that fits into no message comes as `omitted`.
+/// The queue records that a `receive` frame has leased. A large response is split into several frames, and a record
+/// that is too large for a message is sent as a stub with the field `omitted`.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct JobsFrame {
-    /// The records; none if none was ready in time.
+    /// The records; empty if none became ready in time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<QueuedRecord>, required = true)]
     records: Vec<()>,
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     id: u64,
-    /// The length of their lease, in ms.
+    /// The duration of the records' lease, in ms.
     lease_ms: u32,
-    /// In the first part: one for each receipt of `ack`.
+    /// The result of each acknowledgement in the request's `ack` field. Only the response's first frame has them.
     results: Vec<AckResult>,
-    /// Whether another part follows.
+    /// Whether the response continues in another frame.
     more: bool,
 }
 
-/// The answer to `settle`.
+/// The results of the acknowledgements in a `settle` frame.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "settled")]
 pub struct SettledFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     id: u64,
-    /// One for each verdict, in the order in which they were taken.
+    /// One result for each acknowledgement, in the order in which they were applied.
     results: Vec<AckResult>,
 }
 
-/// A request that waits for its queue.
+/// A pending request to receive or acknowledge queue records.
 pub(super) type WorkFuture = BoxFuture<'static, WorkResult>;
 
 pub(super) struct WorkResult {
     pub(super) id: u64,
-    /// The messages of the answer.
+    /// The messages of the response.
     pub(super) result: Result<Vec<Vec<u8>>, ApiError>,
 }
 
-/// What a frame needs of its socket.
+/// The socket state that is needed to execute a frame.
 pub(super) struct Worker {
     gateway: Gateway,
     is_binary: bool,
     max_message_bytes: usize,
-    /// Counts the frame while it waits.
+    /// Reserves memory for the frame while it is pending.
     _memory: Permit,
 }
 
 impl Worker {
-    /// `bytes` is the size of the frame.
+    /// Prepares to execute a queue worker's frame, and reserves memory for its size, `bytes`.
     pub(super) fn new(
         state: &ApiState,
         is_binary: bool,
@@ -123,12 +125,12 @@ impl Worker {
         self.check_results(acks.len())?;
 
         let id = frame.id;
-        let answer = async move {
+        let response = async move {
             let echo = EchoedReceipts::of(&acks);
             let results = echo.results(&self.gateway.settle(&name, acks).await?);
             Ok(vec![frames::encode(&SettledFrame { id, results }, self.is_binary)])
         };
-        Ok(answer.map(move |result| WorkResult { id, result }).boxed())
+        Ok(response.map(move |result| WorkResult { id, result }).boxed())
     }
 
     pub(super) fn receive(self, state: &ApiState, mut frame: ReceiveFrame) -> Result<WorkFuture, ApiError> {
@@ -141,7 +143,7 @@ impl Worker {
         self.check_results(acks.len())?;
 
         let id = frame.id;
-        let answer = async move {
+        let response = async move {
             let echo = EchoedReceipts::of(&acks);
             let received = self.gateway.receive(&name, &request, acks).await?;
             let gateway = self.gateway.clone();
@@ -151,10 +153,10 @@ impl Worker {
             unsent.keep();
             Ok(messages)
         };
-        Ok(answer.map(move |result| WorkResult { id, result }).boxed())
+        Ok(response.map(move |result| WorkResult { id, result }).boxed())
     }
 
-    /// The results of all verdicts have to fit into one message.
+    /// Checks that the results of all acknowledgements fit in one message.
     fn check_results(&self, acks: usize) -> Result<(), ApiError> {
         require_range("/ack", acks, 0, (self.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES)
     }

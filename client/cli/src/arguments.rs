@@ -1,5 +1,5 @@
-//! The program's arguments: options that every command takes, the tree of commands, and how flags and the environment
-//! name a node.
+//! Defines the program's arguments: the global options, the tree of commands, and how flags and environment variables
+//! select the server.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -31,15 +31,15 @@ Examples:
 Exit codes:
   0    success
   1    failure
-  2    wrong arguments
+  2    invalid arguments
   3    not found
-  4    not allowed
-  5    no response from the server, or not in time
-  6    a difference or a problem was found
+  4    authentication failed, or permission denied
+  5    the server is unreachable, or a timeout expired
+  6    a check found a difference or a problem
   130  Ctrl-C";
 
-/// The order of all commands on the help page, those of the binary included.
-const ORDER: [&str; 31] = [
+/// The order of the commands on the help page, including the commands that the binary adds.
+const ORDER: [&str; 32] = [
     "serve",
     "dev",
     "topic",
@@ -52,6 +52,7 @@ const ORDER: [&str; 31] = [
     "transaction",
     "cluster",
     "node",
+    "partition",
     "config",
     "context",
     "login",
@@ -73,7 +74,7 @@ const ORDER: [&str; 31] = [
     "help",
 ];
 
-/// A durable event log with an HTTP API: server and command line in one program
+/// A durable event log with an HTTP API. This program is both the server and its command-line client
 #[derive(Debug, Parser)]
 #[command(name = "tidegate", version, after_help = AFTER_HELP)]
 #[command(disable_help_subcommand = true, subcommand_required = true, arg_required_else_help = true)]
@@ -88,10 +89,10 @@ struct Arguments<L: Subcommand> {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Global options")]
 struct Common {
-    /// The server's URL, or several with commas [default: the context's, or http://127.0.0.1:8080]
+    /// Server URL, or a comma-separated list of URLs [default: the current context's URL, or http://127.0.0.1:8080]
     #[arg(long, env = "TIDEGATE_SERVER", hide_env_values = true, global = true, value_name = "URL")]
     server: Option<String>,
-    /// Use the server of this context (see `tidegate context`)
+    /// Use the server and credentials saved in this context (see `tidegate context`)
     #[arg(long, env = "TIDEGATE_CONTEXT", hide_env_values = true, global = true, value_name = "NAME",
         add = ArgValueCompleter::new(contexts_file::complete))]
     context: Option<String>,
@@ -101,13 +102,13 @@ struct Common {
     /// HTTP header to send with each request, as 'Name: value', @FILE or @-; can be repeated
     #[arg(long = "http-header", global = true, value_name = "HEADER")]
     http_headers: Vec<Secret>,
-    /// Trust the certificate authorities in this file (PEM), not the system's
+    /// Trust the CA certificates in this PEM file instead of the system's
     #[arg(long, env = "TIDEGATE_CA", hide_env_values = true, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Client certificate to show to the server (PEM)
+    /// Client certificate to present to the server (PEM)
     #[arg(long, env = "TIDEGATE_CERT", hide_env_values = true, global = true, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// Private key of --cert, if it is in another file (PEM)
+    /// Private key for --cert, if it is in a separate file (PEM)
     #[arg(long, env = "TIDEGATE_CERT_KEY", hide_env_values = true, global = true, value_name = "FILE")]
     cert_key: Option<PathBuf>,
     /// Output format: table, wide, json, yaml, ndjson or name
@@ -117,7 +118,7 @@ struct Common {
     /// Print only results and errors
     #[arg(short, long, global = true)]
     quiet: bool,
-    /// Timeout of a request, such as 500ms, 30s or 2m [default: 130s, or 10s for requests that only read metadata]
+    /// Request timeout, such as 500ms, 30s or 2m [default: 130s, or 10s for requests that only read metadata]
     #[arg(long, global = true, value_name = "DURATION", value_parser = parse_positive_duration)]
     timeout: Option<Duration>,
     /// Do not use colours. Setting NO_COLOR has the same effect
@@ -125,7 +126,7 @@ struct Common {
     no_color: bool,
 }
 
-/// Every command. `L` has those that the binary adds.
+/// All commands. `L` contains the commands that the binary adds.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command<L: Subcommand> {
     #[command(flatten)]
@@ -142,20 +143,20 @@ pub(crate) enum Command<L: Subcommand> {
     Consume(consume::Arguments),
     /// Show the last records of a topic, and follow it with -f
     Tail(tail::Arguments),
-    /// Find the records with a key
+    /// Find the records that have a given key
     Find(find::Arguments),
-    /// Show consumer groups, and set where they go on
+    /// Inspect and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate group list\n  tidegate group describe billing")]
     Group(group::GroupCommand),
-    /// Manage queues, and run a command for each of their records
+    /// Manage queues, and run workers that process their records
     #[command(subcommand)]
     #[command(
         after_help = "Examples:\n  tidegate queue create mail -t orders\n  tidegate queue work mail -j 8 -- ./send-mail\n  \
                       tidegate queue describe mail"
     )]
     Queue(crate::queue::QueueCommand),
-    /// Show open transactions, and abort one that holds up readers
+    /// Inspect open transactions, and abort a transaction that blocks consumers
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate transaction list")]
     Transaction(crate::transaction::TransactionCommand),
@@ -173,17 +174,17 @@ pub(crate) enum Command<L: Subcommand> {
         after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition move plan orders --min-replicas 3"
     )]
     Partition(crate::partition::PartitionCommand),
-    /// Manage contexts: names for servers
+    /// Manage contexts, which save a server's URL and credentials under a name
     #[command(subcommand)]
     #[command(
         after_help = "Examples:\n  tidegate context add staging http://10.0.0.7:8080\n  tidegate context use staging\n  tidegate topic list --context staging"
     )]
     Context(context::ContextCommand),
-    /// Store a token for the server, so that other commands need no credential
+    /// Log in to a server, and store a token for later commands
     Login(login::Arguments),
-    /// Remove the stored token, and revoke it if `login` has created it
+    /// Remove the stored token, and revoke it if `login` created it
     #[command(
-        after_help = "Examples:\n  tidegate logout\n  tidegate logout --context staging\n\nTokens that were created with a revoked token end, too."
+        after_help = "Examples:\n  tidegate logout\n  tidegate logout --context staging\n\nRevoking a token also revokes all tokens that were created with it."
     )]
     Logout,
     /// Show your principal and credential
@@ -197,26 +198,26 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate user create billing\n  tidegate user key billing")]
     User(user::UserCommand),
-    /// Manage ACLs: who may do what
+    /// Manage access control lists (ACLs)
     #[command(subcommand)]
     #[command(
         after_help = "Examples:\n  tidegate acl grant producer User:shop --topic orders\n  tidegate acl check User:shop write topic:orders"
     )]
     Acl(acl::AclCommand),
-    /// Limit the requests and bytes of principals
+    /// Manage request and bandwidth quotas, and show resource usage
     #[command(subcommand)]
     #[command(
         after_help = "Examples:\n  tidegate quota set User:shop --requests-per-second 100\n  tidegate quota list"
     )]
     Quota(quota::QuotaCommand),
-    /// List and unbind the names of producers
+    /// List and release the names under which producers have registered
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate producer list\n  tidegate producer unbind User:shop till-7")]
     Producer(producer::ProducerCommand),
     /// Check whether a node accepts requests; exit code 0 if it does, otherwise 1
     #[command(after_help = "Examples:\n  tidegate ready\n  tidegate ready --server http://10.0.0.7:8080 --timeout 2s")]
     Ready,
-    /// Back up topics to a directory while the node runs, and restore them
+    /// Back up a running cluster to a directory, and verify or restore backups
     #[command(subcommand)]
     #[command(
         after_help = "Examples:\n  tidegate backup create /backup/tidegate\n  tidegate backup verify /backup/tidegate\n  tidegate backup restore /backup/tidegate"
@@ -233,19 +234,19 @@ pub(crate) enum Command<L: Subcommand> {
     /// Print the version
     #[command(after_help = "Examples:\n  tidegate version\n  tidegate version -o json")]
     Version,
-    /// Print the help of a command
+    /// Print help for a command
     #[command(after_help = "Examples:\n  tidegate help\n  tidegate help topic create")]
     Help(HelpArguments),
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct HelpArguments {
-    /// The command; without it, the overview of all commands
+    /// The command to describe; omit it to list all commands
     #[arg(value_name = "COMMAND")]
     pub(crate) commands: Vec<OsString>,
 }
 
-/// The definition of the whole program, with the commands of the binary in their places.
+/// Returns the definition of the whole program, including the commands that the binary adds.
 pub fn program<L: Subcommand>() -> clap::Command {
     Arguments::<L>::command().mut_subcommands(|command| {
         let position = ORDER.iter().position(|name| *name == command.get_name());
@@ -270,7 +271,7 @@ pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Invocation
     Ok((Invocation::new(output, target, given, common.timeout), command))
 }
 
-/// Ignores variables that are set but empty, as shells do for `X= command`.
+/// Makes clap treat an empty environment variable as unset, so that `X= command` switches the variable off.
 fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
     command
@@ -278,7 +279,8 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
         .mut_subcommands(without_empty_variables)
 }
 
-/// Flags win over the environment. Within each, a server wins over a context. Two flags contradict each other.
+/// Selects the server. Flags override environment variables, and `TIDEGATE_SERVER` overrides `TIDEGATE_CONTEXT`.
+/// Passing both `--server` and `--context` is an error.
 fn target(common: &Common, matches: &ArgMatches) -> Result<ServerChoice, &'static str> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     match (common.server.clone(), common.context.clone()) {
@@ -295,8 +297,8 @@ fn target(common: &Common, matches: &ArgMatches) -> Result<ServerChoice, &'stati
     }
 }
 
-/// Reads the headers and certificates that flags and variables name. Variables count only for the server that the
-/// environment names, if it names one.
+/// Reads the headers and certificates given in flags and environment variables. If the environment selects a server,
+/// its credentials are used only for that server.
 fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) -> Result<AccessOverrides, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {
@@ -306,20 +308,20 @@ fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) ->
         Access::new(headers, token, ca)?.with_certificate(cert, key)
     };
     let headers: Vec<String> = common.http_headers.iter().map(|header| header.expose().to_owned()).collect();
-    // The environment's key belongs to the environment's certificate.
+    // A private key from the environment is used only with the certificate from the environment.
     let by_variable =
         |id: &str| !(by_flag(id) || (id == "cert_key" && by_flag("cert")) || target.is_foreign_to_environment());
     Ok(AccessOverrides { flags: access(&headers, &by_flag)?, variables: access(&[], &by_variable)? })
 }
 
-/// Whether colours are allowed. Each stream is also checked for a terminal.
+/// Whether colours are allowed. Even then, a stream gets colours only if it is a terminal.
 fn wants_colour(no_color: bool) -> bool {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     !no_color && !is_set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// The output format that unparsable arguments ask for, if it can be found. Programs that ask for JSON get usage errors
-/// as JSON, too.
+/// Looks for the output format in arguments that failed to parse, so that a script that requests JSON also gets usage
+/// errors as JSON.
 pub(crate) fn requested_format(arguments: &[OsString]) -> Option<Format> {
     let words: Vec<&str> = arguments.iter().filter_map(|a| a.to_str()).take_while(|a| *a != "--").collect();
     let attached = |word: &&str| {
@@ -335,7 +337,7 @@ pub(crate) fn requested_format(arguments: &[OsString]) -> Option<Format> {
 mod tests {
     use super::*;
 
-    /// The format is found even if the other arguments are wrong, but not behind `--`.
+    /// The format is found even if other arguments are invalid, but is ignored after `--`.
     #[test]
     fn format_of_wrong_arguments() {
         let of = |words: &[&str]| requested_format(&words.iter().map(OsString::from).collect::<Vec<_>>());

@@ -1,7 +1,8 @@
-//! `completion`: scripts for shells, and the answers to the calls that these scripts make.
+//! Implements shell completion: prints the completion scripts, and supplies candidates when a script asks for them.
 //!
-//! At each Tab, the shell's script calls this binary with `TIDEGATE_COMPLETE` set. The definitions that parse arguments
-//! also complete them. Functions that complete names stand beside the types of these names.
+//! Each time the user presses Tab, the script runs this binary with `TIDEGATE_COMPLETE` set. Candidates come from the
+//! same definitions that parse the arguments. The functions that complete topic names, context names and config keys
+//! are in the modules that handle those values.
 
 use std::ffi::{OsStr, OsString};
 use std::io::Write;
@@ -12,9 +13,9 @@ use clap_complete::env::{CompleteEnv, Elvish, EnvCompleter, Fish, Powershell, Zs
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::terminal::output::Output;
 
-/// A shell that wants completions sets this variable to its name.
+/// The environment variable that requests completions. The completion script sets it to the shell's name.
 const VARIABLE: &str = "TIDEGATE_COMPLETE";
-/// The most names that a shell gets.
+/// The maximum number of candidates returned to the shell.
 const NAMES_MAX: usize = 500;
 
 #[derive(Debug, clap::Args)]
@@ -24,11 +25,11 @@ Examples:
   source <(tidegate completion zsh)                   # in ~/.zshrc, below compinit
   mkdir -p ~/.config/fish/completions && tidegate completion fish > ~/.config/fish/completions/tidegate.fish
 
-Zsh, from a file of its own:
+To load the zsh script from a file:
   mkdir -p ~/.zfunc && tidegate completion zsh > ~/.zfunc/_tidegate
   in ~/.zshrc:  fpath=(~/.zfunc $fpath); autoload -Uz compinit; compinit")]
 pub(crate) struct CompletionArguments {
-    /// The shell
+    /// The shell to print the script for
     shell: Shell,
 }
 
@@ -58,8 +59,9 @@ pub(crate) fn script(arguments: &CompletionArguments, output: &Output) -> Result
     })
 }
 
-/// The script for bash. Bash splits words at `=` and `:`, which would break URLs and `KEY=VALUE`; `clap_complete`'s own
-/// script does not join them. This one does, and removes from each reply the part that bash keeps.
+/// The completion script for bash. Bash splits words at `=` and `:`, which breaks URLs and `KEY=VALUE`. Unlike
+/// `clap_complete`'s script, this script rejoins the words, and strips from each candidate the prefix that bash leaves
+/// on the command line.
 const BASH: &str = r#"_tidegate_complete() {
     local rest="${COMP_LINE:0:COMP_POINT}" words=() at word reply
     for ((at = 0; at <= COMP_CWORD; at++)); do
@@ -102,8 +104,8 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Changes `clap_complete`'s script for zsh in two ways. Zsh loads a file in `fpath` as a function at the first Tab, so
-/// the script also has to complete at once. No space follows a reply that ends in `=`.
+/// Patches `clap_complete`'s zsh script so that it adds no space after a candidate that ends in `=`, and so that it
+/// also completes when it is first loaded, because zsh loads a file in `fpath` only at the first Tab.
 fn for_zsh(script: &str) -> String {
     const FUNCTION: &str = "_clap_dynamic_completer_tidegate";
     const OTHERS: &str = "[[ -n $other ]] && _describe -V 'values' other";
@@ -112,8 +114,8 @@ fn for_zsh(script: &str) -> String {
     format!("{script}\nif [[ \"$funcstack[1]\" == _tidegate ]]; then\n    {FUNCTION} \"$@\"\nfi\n")
 }
 
-/// How the script calls this binary: by its name, so that an update takes effect, or by its path if it was called by
-/// one.
+/// Returns the command that the script uses to run this binary. This is the program's name, so that upgrades take
+/// effect, unless the program was invoked by a path.
 fn own_name() -> String {
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     let by_path = called.components().count() > 1;

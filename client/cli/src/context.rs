@@ -1,4 +1,5 @@
-//! `context …`: gives names to servers, so that commands need no addresses. [`contexts_file`] stores them.
+//! Implements the `context` commands. A context saves a server's URL and credentials under a name, so that other
+//! commands need not repeat them. [`contexts_file`] stores the contexts.
 
 use clap_complete::ArgValueCompleter;
 use serde_json::{Value, json};
@@ -23,8 +24,8 @@ pub(crate) enum ContextCommand {
         #[arg(add = ArgValueCompleter::new(contexts_file::complete))]
         name: String,
     },
-    /// Add a context or replace it. It also keeps --token, --http-header, --ca and --cert. The first one becomes the
-    /// current context
+    /// Add or replace a context, saving any --token, --http-header, --ca and --cert with it. The first context that you
+    /// add becomes the current context
     #[command(
         after_help = "Examples:\n  tidegate context add staging http://10.0.0.7:8080\n  tidegate context add cloud https://events.example.org --token @token.txt"
     )]
@@ -37,7 +38,7 @@ pub(crate) enum ContextCommand {
         /// The same as --http-header
         #[arg(long = "header", value_name = "HEADER", hide = true)]
         headers: Vec<String>,
-        /// Also set it as the current context
+        /// Also make this the current context
         #[arg(long = "use")]
         use_it: bool,
     },
@@ -58,7 +59,7 @@ fn name(text: &str) -> Result<String, String> {
     if is_plain && (1..=64).contains(&text.len()) {
         Ok(text.to_owned())
     } else {
-        Err("a name has 1 to 64 letters, digits, '.', '_' and '-'".to_owned())
+        Err("a context name must consist of 1 to 64 letters, digits, '.', '_' and '-'".to_owned())
     }
 }
 
@@ -81,9 +82,9 @@ pub(crate) fn run(command: &ContextCommand, invocation: &Invocation) -> Result<(
         ContextCommand::Add { name, url, headers, use_it } => {
             let server = match url {
                 Some(url) => url.clone(),
-                None => invocation
-                    .named_server()
-                    .ok_or_else(|| Failure::Usage(format!("context '{name}' needs the URL of a server")))?,
+                None => invocation.named_server().ok_or_else(|| {
+                    Failure::Usage(format!("context '{name}' needs the URL of a server: pass it after the name"))
+                })?,
             };
             let access = Access::new(headers, None, None).map_err(Failure::Usage)?.and(invocation.flags());
             access.apply(Client::builder(&server))?.build()?;

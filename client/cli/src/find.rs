@@ -1,4 +1,5 @@
-//! `find`: finds the records of a key. It reads only the partition that the key's hash belongs to.
+//! Implements `find`, which searches for the records with a given key. By default it reads only the partition that the
+//! key hashes to.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -29,8 +30,8 @@ Examples:
   tidegate find flights --key N14228 --latest     the newest record
   tidegate find flights --key N14228 --all-partitions --from 1d
 
-Without -f and -o, a terminal gets a table, and a pipe or file gets only the values, one on each line.
-The exit code is 3 if there is no such record. `tidegate consume --help` explains places and formats.";
+Without -f and -o, the output is a table on a terminal, and one value per line otherwise.
+The exit code is 3 if no record matches. See `tidegate consume --help` for positions and formats.";
 
 /// The arguments of `find`.
 #[derive(Debug, clap::Args)]
@@ -46,22 +47,22 @@ pub(crate) struct Arguments {
     /// The key, in base64
     #[arg(long, value_name = "BASE64")]
     key_base64: Option<String>,
-    /// Read all partitions, not only the one that the key's hash selects
+    /// Search all partitions, not just the partition that the key hashes to
     #[arg(long)]
     all_partitions: bool,
-    /// Only the newest record
+    /// Show only the newest matching record
     #[arg(long, conflicts_with = "limit")]
     latest: bool,
-    /// The maximum number of records, starting with the oldest
+    /// Show at most this many records, starting with the oldest
     #[arg(short = 'n', long, value_name = "RECORDS", value_parser = parse_some_records)]
     limit: Option<u64>,
-    /// Where to start
-    #[arg(long, value_name = "PLACE", default_value = "start", allow_hyphen_values = true)]
+    /// Position to start reading at
+    #[arg(long, value_name = "POSITION", default_value = "start", allow_hyphen_values = true)]
     from: PositionArgument,
-    /// Where to stop [default: the current end]
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    /// Position to stop reading at [default: the current end]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     until: Option<PositionArgument>,
-    /// Only records for which this CEL expression is true, such as 'value.total > 100'
+    /// Show only records that match this CEL expression, such as 'value.total > 100'
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     /// Output format of each record
@@ -85,9 +86,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
 }
 
 fn no_base64(text: &str) -> String {
-    format!(
-        "--key-base64 '{text}' is not base64: that has A-Z, a-z, 0-9, + and /, and = at the end up to a multiple of 4"
-    )
+    format!("--key-base64 '{text}' is not base64: use A-Z, a-z, 0-9, + and /, padded with = to a multiple of 4")
 }
 
 async fn find(

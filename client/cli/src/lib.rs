@@ -11,8 +11,8 @@
 //! | 1 | it failed |
 //! | 2 | the arguments are wrong |
 //! | 3 | something that the arguments name does not exist |
-//! | 4 | the node, or a proxy before it, refused access |
-//! | 5 | no node answered, or not in time |
+//! | 4 | the node, or a proxy in front of it, denied access |
+//! | 5 | no node responded, or a timeout expired |
 //! | 6 | a comparison found a difference, or a check found a problem |
 //! | 130 | Ctrl-C |
 //! | 129, 143 | SIGHUP, SIGTERM (`produce`, `queue work` and `bench` only) |
@@ -118,7 +118,7 @@ fn execute<L: Subcommand>(
         Command::Man(arguments) => manual::run(arguments, program::<L>(), &invocation.output),
         Command::Bench(command) => bench::run(command, invocation),
         Command::Version => version(&invocation.output),
-        // `run` has handled it.
+        // `run` has already handled this command.
         Command::Help(_) => Ok(()),
     }
 }
@@ -153,7 +153,7 @@ fn with_tip(arguments: &[OsString], mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Hides a token of a node, or a JWT, that stands in the wrong place. Logs keep error messages.
+/// Redacts any Tidegate token or JWT from a usage error, because error messages often end up in logs.
 fn without_tokens(mut error: clap::Error) -> clap::Error {
     const TOKEN_BYTES_MIN: usize = 32;
     let is_token = |text: &str| text.len() >= TOKEN_BYTES_MIN && (text.starts_with("tg_") || text.starts_with("eyJ"));

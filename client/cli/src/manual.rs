@@ -1,4 +1,4 @@
-//! `man`: manual pages, generated from the definitions that parse the arguments.
+//! Implements `man`, which generates manual pages from the argument definitions.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use tidegate_transfer::failure::Failure;
 use tidegate_transfer::terminal::output::Output;
 use tidegate_types::suggest::nearest;
 
-/// Environment variables without an argument, and their effects.
+/// Environment variables that are not bound to a flag, with their descriptions.
 const VARIABLES: [(&str, &str); 2] = [
     ("NO_COLOR", "Disables colours, if it is not empty."),
     ("XDG_CONFIG_HOME", "The directory of tidegate/contexts.toml, the list of contexts; ~/.config if it is not set."),
@@ -21,7 +21,7 @@ const VARIABLES: [(&str, &str); 2] = [
     after_help = "Examples:\n  tidegate man | man -l -\n  tidegate man topic create | man -l -\n  tidegate man --dir ~/.local/share/man/man1"
 )]
 pub(crate) struct ManArguments {
-    /// The command [default: the program's own page]
+    /// The command whose page to print [default: the main page]
     #[arg(value_name = "COMMAND", conflicts_with = "dir")]
     commands: Vec<String>,
     /// Write a page for each command to this directory, which must exist
@@ -78,7 +78,7 @@ fn page(command: &Command) -> Result<String, Failure> {
     Ok(page)
 }
 
-/// Splits the text below the options into sections: the heading and the lines of each.
+/// Splits the help text that follows a command's options into manual sections, each with a heading and lines.
 fn parts(text: &str) -> Vec<(String, Vec<String>)> {
     let part = |paragraph: &str| {
         let mut lines: Vec<String> = paragraph.lines().map(str::to_owned).collect();
@@ -94,7 +94,7 @@ fn parts(text: &str) -> Vec<(String, Vec<String>)> {
     text.split("\n\n").filter(|paragraph| !paragraph.trim().is_empty()).map(part).collect()
 }
 
-/// The variables of the command's flags, and those in [`VARIABLES`].
+/// Lists the environment variables for a manual page: those that set the command's flags, and [`VARIABLES`].
 fn environment(command: &Command) -> Vec<String> {
     let bound = command.get_arguments().filter_map(|arg| {
         let variable = arg.get_env()?.to_str()?;
@@ -103,7 +103,7 @@ fn environment(command: &Command) -> Vec<String> {
     bound.chain(VARIABLES.map(|(name, means)| format!("  {name:<17} {means}"))).collect()
 }
 
-/// Appends a section without line filling.
+/// Appends a section to a roff manual page, preserving its line breaks.
 fn section(page: &mut String, head: &str, lines: &[String]) {
     // Writing to a string cannot fail.
     let _ = writeln!(page, ".SH \"{head}\"\n.nf");

@@ -1,4 +1,4 @@
-//! `node list|drain|undrain|decommission`.
+//! Implements the `node` commands, which list, drain, undrain and decommission nodes.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use crate::invocation::Invocation;
 use crate::node_table::nodes_table;
 use crate::rebalance::{self, LeavingArguments, RebalanceArguments};
 
-/// The time between two looks at a node that is being drained.
+/// How often to poll a node that is being drained.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The subcommands of `node`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum NodeCommand {
-    /// List the nodes with their states and their numbers of leaders and replicas
+    /// List the nodes with their state, leader count and replica count
     #[command(after_help = "Examples:\n  tidegate node list\n  tidegate node list -o wide")]
     List,
-    /// Move the leaders of a node to other nodes, until it is undrained
+    /// Move partition leadership off a node, and keep it off until `node undrain`
     #[command(after_help = "Examples:\n  tidegate node drain 2\n  tidegate node drain 2 --wait --timeout 2m")]
     Drain {
         /// The node's id
@@ -34,7 +34,7 @@ pub(crate) enum NodeCommand {
         /// The node's id
         node: u32,
     },
-    /// Move all replicas off nodes, wait for that, and remove the nodes; --timeout limits the wait
+    /// Move all replicas off the given nodes, then remove the nodes; --timeout limits the wait
     #[command(after_help = "Examples:\n  tidegate node decommission 4 5\n  tidegate node decommission 4 --dry-run")]
     Decommission {
         #[command(flatten)]
@@ -81,7 +81,10 @@ async fn until_drained(
     }
     while node.leaders > 0 {
         if deadline.is_some_and(|deadline| tokio::time::Instant::now() >= deadline) {
-            return Err(Failure::TooLate(format!("node {} still leads {} partitions", node.node_id, node.leaders)));
+            return Err(Failure::TooLate(format!(
+                "timed out waiting for the drain: node {} still leads {} partitions",
+                node.node_id, node.leaders
+            )));
         }
         tokio::time::sleep(WAIT_INTERVAL).await;
         node = client.describe_node(node.node_id).await?;

@@ -1,9 +1,9 @@
-//! The table of nodes.
+//! Formats the table of nodes that several commands print.
 
 use tidegate_client::NodeDescription;
 use tidegate_transfer::terminal::output::{CellColor, Field, OutputStyle, styled_table};
 
-/// One row for each node.
+/// Formats a table with one row for each node of the cluster.
 pub(crate) fn nodes_table(style: OutputStyle, nodes: &[NodeDescription]) -> String {
     let row = |node: &NodeDescription| {
         let state =

@@ -1,4 +1,4 @@
-//! `partition list|elect|transfer` and `partition move plan|apply|status|cancel`.
+//! Implements the `partition` commands, which list partitions, change their leaders and reassign their replicas.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::invocation::Invocation;
 use crate::syntax::size::parse_bytes;
 use crate::syntax::topic_name;
 
-/// The time between two looks at a move.
+/// How often to poll a running reassignment.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The subcommands of `partition`.
@@ -27,11 +27,11 @@ pub(crate) enum PartitionCommand {
         /// The topics [default: all except internal ones]
         #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
         topics: Vec<String>,
-        /// Only partitions with a replica on this node, those of internal topics included
+        /// List only partitions with a replica on this node, including partitions of internal topics
         #[arg(long, value_name = "ID")]
         node: Option<u64>,
     },
-    /// Make the first replica of each partition its leader
+    /// Elect each partition's preferred (first) replica as its leader
     #[command(after_help = "Examples:\n  tidegate partition elect\n  tidegate partition elect orders 0 --unclean")]
     Elect {
         /// The topic [default: all partitions]
@@ -40,11 +40,12 @@ pub(crate) enum PartitionCommand {
         topic: Option<String>,
         /// The partition
         partition: Option<u32>,
-        /// Give a partition without a leader one that may lack acknowledged records; those are lost
+        /// If a partition has no leader, allow electing a replica that may lack acknowledged records. Any records that
+        /// it lacks are lost
         #[arg(long, requires = "topic")]
         unclean: bool,
     },
-    /// Make an in-sync replica the leader of a partition, and its first replica
+    /// Make an in-sync replica the partition's leader and its preferred replica
     #[command(after_help = "Examples:\n  tidegate partition transfer orders 0 2")]
     Transfer {
         /// The topic
@@ -66,7 +67,7 @@ pub(crate) enum PartitionCommand {
 /// The subcommands of `partition move`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum MoveCommand {
-    /// Plan the moves that spread topics over nodes and racks; changes nothing
+    /// Plan replica moves that spread topics over nodes and racks, without changing anything
     #[command(
         after_help = "Examples:\n  tidegate partition move plan orders --min-replicas 3\n  tidegate partition move plan --nodes 1,2,4 -o json"
     )]
@@ -74,29 +75,29 @@ pub(crate) enum MoveCommand {
         /// The topics [default: all, internal ones included]
         #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
         topics: Vec<String>,
-        /// The nodes that get the replicas [default: all brokers that are online and not drained]
+        /// The nodes to place replicas on [default: all brokers that are online and not drained]
         #[arg(long, value_name = "IDS", value_delimiter = ',')]
         nodes: Vec<u64>,
         /// Give each partition at least this number of replicas
         #[arg(long, value_name = "N")]
         min_replicas: Option<u8>,
     },
-    /// Begin the moves of a plan
+    /// Start the moves in a plan
     #[command(after_help = "Examples:\n  tidegate partition move apply plan.json --throttle 10MiB --wait")]
     Apply {
-        /// The output of `plan -o json`
+        /// File containing the output of `partition move plan -o json`
         file: PathBuf,
-        /// The limit for copying to each node, in bytes per second, such as 10MiB
+        /// Maximum rate of copying to each node, in bytes per second, such as 10MiB
         #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
         throttle: Option<u64>,
         /// Wait until all partitions are moved; --timeout limits the wait
         #[arg(long)]
         wait: bool,
     },
-    /// Show the moves in progress, and the last ones that have ended
+    /// Show running and recently finished reassignments
     #[command(after_help = "Examples:\n  tidegate partition move status")]
     Status,
-    /// Give the partitions that are still being moved their former replicas back
+    /// Cancel a reassignment. Partitions that are still moving return to their previous replicas
     #[command(after_help = "Examples:\n  tidegate partition move cancel 17")]
     Cancel {
         /// The id of the reassignment
@@ -162,7 +163,7 @@ pub(crate) fn run(command: &PartitionCommand, invocation: &Invocation) -> Result
     })
 }
 
-/// The partitions of these topics, or of all.
+/// Lists the partitions of `topics`, or of all topics if `topics` is empty.
 async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<Listed>, Failure> {
     let mut topics = topics.to_vec();
     if topics.is_empty() {
@@ -182,12 +183,15 @@ async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, outpu
     let Some(PartitionDescription { mut replicas, in_sync_replicas, .. }) =
         described.filter(|it| it.in_sync_replicas.contains(&node))
     else {
-        return Err(Failure::Local(format!("node {node} has no in-sync replica of {topic}-{partition}")));
+        return Err(Failure::Local(format!(
+            "node {node} has no in-sync replica of {topic}-{partition}, so it cannot become the leader"
+        )));
     };
-    // The new order of the replicas is a move, which ends only when all of them are in sync.
+    // Reordering the replicas is a reassignment, which finishes only when all replicas are in sync.
     if let Some(behind) = replicas.iter().find(|replica| !in_sync_replicas.contains(replica)) {
         return Err(Failure::Local(format!(
-            "the replica on node {behind} is not in sync; wait for it, or drain the leader's node"
+            "cannot transfer leadership: the replica on node {behind} is not in sync; wait for it, or drain the \
+             leader's node with `tidegate node drain`"
         )));
     }
     replicas.sort_by_key(|replica| *replica != node);
@@ -209,7 +213,7 @@ async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, outpu
 }
 
 async fn show_plan(client: &Client, goal: &MoveGoal, output: &Output) -> Result<(), Failure> {
-    // The pointers of a violation name fields of a request that the user has not written.
+    // Omit the JSON pointers from validation errors, because they refer to a request that the user did not write.
     let moves = client.plan_moves(goal).await.map_err(|error| match error.problem() {
         Some(problem) if problem.known_code() == Some(ErrorCode::ValidationFailed) => {
             Failure::Local(visible(problem.detail.as_bytes()))
@@ -248,7 +252,7 @@ async fn apply(
     while waits && moved.state == "running" {
         if invocation.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
             return Err(Failure::TooLate(format!(
-                "reassignment {} is still moving {} partitions",
+                "timed out: reassignment {} is still moving {} partitions; see `tidegate partition move status`",
                 moved.reassignment_id,
                 moved.moving.len()
             )));

@@ -1,11 +1,11 @@
-//! `ready`: returns a node's readiness as an exit code, for health checks.
+//! Implements `ready`, which reports a node's readiness as an exit code for health checks.
 
 use serde_json::json;
 use tidegate_transfer::failure::Failure;
 
 use crate::invocation::Invocation;
 
-/// Calls `/readyz`. Every failure has exit code 1, as container engines expect.
+/// Requests `/readyz`. Every failure has exit code 1, as container engines expect.
 pub(crate) fn run(invocation: &Invocation) -> Result<(), Failure> {
     invocation.block_on(async {
         let client = invocation.read_client().map_err(|failure| not_ready(&failure))?;

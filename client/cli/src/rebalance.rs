@@ -1,7 +1,7 @@
-//! `cluster rebalance` and `node decommission`.
+//! Implements `cluster rebalance` and `node decommission`.
 //!
-//! Each step begins with the state of the cluster. So a command goes on after a lost answer or an election, and a
-//! second run continues one that was interrupted.
+//! Each step starts by reading the cluster's current state. A command can therefore continue after a lost response or
+//! an election, and running it again resumes an interrupted run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,21 +19,21 @@ use crate::invocation::Invocation;
 use crate::node_table::nodes_table;
 use crate::syntax::size::parse_bytes;
 
-/// The time between two steps.
+/// The interval at which a rebalance polls the cluster to decide what to do next.
 const STEP_PAUSE: Duration = Duration::from_millis(300);
-/// The time between two lines about the progress.
+/// The interval between progress messages.
 const NOTE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long temporary errors may last.
+/// How long transient errors are retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most partitions in one reassignment.
+/// The maximum number of partitions in one reassignment.
 const PARTITIONS_MAX: usize = 10_000;
-const HIDDEN_TOPICS: &str = "a leaving node has replicas of topics that you may not describe";
-const NO_LEADER: &str = "partitions with no leader cannot move; `tidegate cluster health` says what they lack";
+const HIDDEN_TOPICS: &str = "cannot decommission a node that has replicas of topics that you may not describe";
+const NO_LEADER: &str = "partitions with no leader cannot move; `tidegate cluster health` shows the cause";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RebalanceArguments {
-    /// The limit for copying to each node, in bytes per second. It must be above the rate at which that node's
-    /// partitions are written
+    /// Maximum rate of copying to each node, in bytes per second. It must exceed the write rate of that node's
+    /// partitions, or the new replicas cannot catch up
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes, default_value = "32MiB")]
     throttle: u64,
     /// Show how much would move, and change nothing
@@ -41,24 +41,25 @@ pub(crate) struct RebalanceArguments {
     dry_run: bool,
 }
 
-/// The nodes that give up their replicas.
+/// The nodes to decommission.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct LeavingArguments {
     /// The ids of the nodes
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<u64>,
-    /// Leave the empty nodes in the cluster. They answer clients until you stop them; a second run then removes them
+    /// Keep the emptied nodes in the cluster, where they serve clients until you stop them. Then run the command
+    /// without this flag to remove them
     #[arg(long)]
     no_remove: bool,
 }
 
-/// The result of both commands.
+/// The result of a rebalance or a decommission.
 #[derive(Debug, Default, Serialize)]
 struct Outcome {
     dry_run: bool,
-    /// The partitions that get other replicas or another first replica.
+    /// The number of partitions whose replicas or preferred leader change.
     moved_partitions: usize,
-    /// By the sizes of the logs when their move was planned.
+    /// The number of bytes copied to new replicas, estimated from the log sizes when the moves were planned.
     copied_bytes: u64,
     removed_nodes: Vec<u64>,
     nodes: Vec<NodeDescription>,
@@ -86,29 +87,29 @@ fn new_replicas(proposed: &ProposedMove) -> usize {
 }
 
 enum Step {
-    /// What the command waits for.
+    /// The rebalance is not finished. The string tells the user what it is waiting for.
     Waiting(String),
     Done,
 }
 
 struct Rebalance<'c> {
     client: &'c Client,
-    /// The addresses that the client calls.
+    /// The addresses that the client connects to.
     server: String,
     throttle: u64,
-    /// The brokers that get the replicas.
+    /// The ids of the brokers that are not being decommissioned, over which the replicas are spread.
     staying: Vec<u64>,
     leaving: BTreeSet<u64>,
     removes: bool,
-    /// Whether a plan was applied. Later ones only take replicas off the leaving nodes, so the command ends even while
-    /// topics are created.
+    /// Whether this command has already applied a reassignment plan. Later plans only move replicas off the nodes being
+    /// decommissioned, so that the command finishes even if topics keep being created.
     has_planned: bool,
     /// The reassignments that this command has begun or has waited for.
     awaited: BTreeSet<u64>,
     outcome: Outcome,
 }
 
-/// Spreads replicas and leaders over all brokers but the leaving ones, and then removes those.
+/// Spreads replicas and leaders over the remaining brokers, and then removes any nodes that are being decommissioned.
 pub(crate) async fn run(
     arguments: &RebalanceArguments,
     LeavingArguments { nodes, no_remove }: &LeavingArguments,
@@ -138,7 +139,7 @@ pub(crate) async fn run(
         outcome,
     };
 
-    // An impossible plan fails before a node is drained.
+    // Plan first, so that an impossible request fails before any node is drained.
     let moves = invocation.watched(rebalance.plan()).await?;
     rebalance.check_coverage(&moves).await?;
     if arguments.dry_run {
@@ -157,10 +158,10 @@ pub(crate) async fn run(
     })
 }
 
-/// Those of the named nodes that exist. An interrupted run may have removed the others.
+/// Returns the `named` nodes that still exist. An interrupted run may have removed the others.
 ///
 /// # Errors
-/// If none of them exists.
+/// If none of the nodes exists.
 fn known_nodes(cluster: &ClusterDescription, named: &[u64], invocation: &Invocation) -> Result<BTreeSet<u64>, Failure> {
     let exists = |id: &u64| cluster.nodes.iter().any(|node| node.node_id == *id);
     let (known, unknown): (BTreeSet<_>, _) = named.iter().copied().partition(exists);
@@ -174,13 +175,18 @@ fn known_nodes(cluster: &ClusterDescription, named: &[u64], invocation: &Invocat
     Ok(known)
 }
 
+/// Returns the ids of the brokers that remain after the `leaving` nodes are decommissioned.
+///
 /// # Errors
-/// If a leaving node is needed as a voter, or another node is not online.
+/// If fewer nodes with the controller role would remain than the quorum has voters, or if a remaining node is not
+/// online.
 fn staying_brokers(cluster: &ClusterDescription, leaving: &BTreeSet<u64>) -> Result<Vec<u64>, Failure> {
     let staying = || cluster.nodes.iter().filter(|node| !leaving.contains(&node.node_id));
     if let Some(NodeDescription { node_id, state, .. }) = staying().find(|node| node.state != "online") {
         let advice = if state.starts_with("drain") { "undrain" } else { "start" };
-        return Err(Failure::Local(format!("node {node_id} is {state}; {advice} it first, or decommission it")));
+        return Err(Failure::Local(format!(
+            "cannot move replicas while node {node_id} is {state}; {advice} it first, or decommission it"
+        )));
     }
 
     let with_role = |role: &'static str| staying().filter(move |node| node.roles.iter().any(|own| own == role));
@@ -188,21 +194,24 @@ fn staying_brokers(cluster: &ClusterDescription, leaving: &BTreeSet<u64>) -> Res
     if with_role("controller").count() < voters {
         let needed = things(voters as u64, "node");
         return Err(Failure::Local(format!(
-            "the quorum needs {needed} with the role controller; add one first, or lower controller.quorum.size"
+            "cannot decommission: the quorum needs {needed} with the role controller; add one first with `tidegate \
+             cluster add`, or lower controller.quorum.size"
         )));
     }
     Ok(with_role("broker").map(|node| node.node_id).collect())
 }
 
 impl Rebalance<'_> {
-    /// A plan leaves out the topics that the caller may not describe, so it may not empty the leaving nodes.
+    /// Checks that `moves` takes every replica off the nodes being decommissioned. Replicas can be missed, because the
+    /// plan omits topics that the caller has no permission to describe.
     async fn check_coverage(&self, moves: &[ProposedMove]) -> Result<(), Failure> {
         let is_covered = |nodes: &[NodeDescription]| {
             let mut leaving = nodes.iter().filter(|node| self.leaving.contains(&node.node_id));
             leaving
                 .all(|node| moves.iter().filter(|it| it.from.contains(&node.node_id)).count() as u64 >= node.replicas)
         };
-        // Topics may have come or gone during the plan, and it begins at the targets of running moves.
+        // The counts can also differ because topics were created or deleted during planning, or because the plan
+        // assumes that running moves have finished.
         let is_fine = is_covered(&self.outcome.nodes)
             || is_covered(&self.client.list_nodes().await?)
             || self.client.reassignments().await?.iter().any(|it| it.state == "running");
@@ -227,7 +236,9 @@ impl Rebalance<'_> {
             };
 
             if invocation.timeout().is_some_and(|timeout| begun_at.elapsed() >= timeout) {
-                return Err(Failure::TooLate(format!("{waiting}; the same command continues")));
+                return Err(Failure::TooLate(format!(
+                    "timed out: {waiting}; running the same command continues the moves"
+                )));
             }
             if noted_at.elapsed() >= NOTE_INTERVAL {
                 noted_at = Instant::now();
@@ -238,7 +249,7 @@ impl Rebalance<'_> {
     }
 
     async fn step(&mut self) -> Result<Step, Failure> {
-        // The moves are read first: the cluster's description must not be older than their end.
+        // Read the moves first, so that the cluster description reflects every move that has finished.
         let running = self.running_moves().await?;
         let cluster = self.client.describe_cluster().await?;
         let leaving = Vec::from_iter(cluster.nodes.iter().filter(|node| self.leaving.contains(&node.node_id)));
@@ -261,20 +272,23 @@ impl Rebalance<'_> {
         self.remove_leaving().await.map(|()| Step::Done)
     }
 
+    /// Returns the reassignments that are still running.
+    ///
     /// # Errors
-    /// If somebody has cancelled moves that this command waits for.
+    /// If a reassignment that this command is waiting for was cancelled.
     async fn running_moves(&mut self) -> Result<Vec<Reassignment>, Failure> {
         let mut moves = self.client.reassignments().await?;
         let mut ids_of_cancelled = moves.iter().filter(|it| it.state == "cancelled").map(|it| it.reassignment_id);
         if let Some(id) = ids_of_cancelled.find(|id| self.awaited.contains(id)) {
-            return Err(Failure::Local(format!("reassignment {id} was cancelled")));
+            return Err(Failure::Local(format!("stopped moving replicas, because reassignment {id} was cancelled")));
         }
         moves.retain(|it| it.state == "running");
         self.awaited.extend(moves.iter().map(|it| it.reassignment_id));
         Ok(moves)
     }
 
-    /// Such moves are in vain, and they never end if their node is dead.
+    /// Cancels reassignments that move replicas to a node being decommissioned. They are wasted work, and never finish
+    /// if that node is down.
     async fn cancel_moves_to_leaving(&mut self, running: &[Reassignment]) -> Result<(), Error> {
         for reassignment in running {
             let mut awaited = reassignment.moving.iter().flat_map(|partition| &partition.waiting_for);
@@ -286,7 +300,7 @@ impl Rebalance<'_> {
         Ok(())
     }
 
-    /// Says what the moves wait for.
+    /// Returns a progress message that says how many partitions are left to move and what they are waiting for.
     fn progress(&self, running: &[Reassignment], cluster: &ClusterDescription) -> String {
         let moving = Vec::from_iter(running.iter().flat_map(|it| &it.moving));
         let nodes = BTreeSet::from_iter(moving.iter().flat_map(|partition| &partition.waiting_for));
@@ -298,7 +312,7 @@ impl Rebalance<'_> {
         } else if let Some(NodeDescription { node_id, .. }) = down {
             format!("node {node_id} is down: start it, or decommission it")
         } else if let Some(Reassignment { reassignment_id: id, .. }) = slower {
-            format!("they have another throttle until `tidegate partition move cancel {id}`")
+            format!("an earlier throttle applies; to replace it, run `tidegate partition move cancel {id}`")
         } else {
             format!("waiting for these nodes: {}", Vec::from_iter(nodes.into_iter().map(u64::to_string)).join(", "))
         };
@@ -320,7 +334,8 @@ impl Rebalance<'_> {
         Ok(Step::Waiting("the moves have begun".to_owned()))
     }
 
-    /// Plans all topics together. If that is too much for one request, it plans halves of them.
+    /// Asks the server to propose replica moves for all topics at once. If that is too much for one request, splits the
+    /// list of topics in half and retries.
     async fn plan(&self) -> Result<Vec<ProposedMove>, Failure> {
         let mut moves = Vec::new();
         let mut parts: Vec<Option<Vec<String>>> = vec![None];
@@ -339,7 +354,10 @@ impl Rebalance<'_> {
             let mut names = match goal.topics {
                 _ if is_about("/nodes") => {
                     let left = things(self.staying.len() as u64, "broker");
-                    return Err(Failure::Local(format!("a topic has more replicas than {left} can hold; add a node")));
+                    return Err(Failure::Local(format!(
+                        "cannot move replicas: a topic has more replicas than {left} \
+                         can hold; add a node with `tidegate cluster add`"
+                    )));
                 }
                 None if is_about("/topics") => {
                     self.client.list_topics("").await?.into_iter().map(|it| it.name).collect()
@@ -353,7 +371,8 @@ impl Rebalance<'_> {
         Ok(moves)
     }
 
-    /// A removed node stops, and it may be the one that answers. So nothing is asked after the last removal.
+    /// Removes the leaving nodes. No request follows the last removal, because a removed node shuts down and may be the
+    /// node that the client is connected to.
     async fn remove_leaving(&mut self) -> Result<(), Failure> {
         let nodes = self.client.list_nodes().await?;
         let is_removed = |node: &NodeDescription| self.removes && self.leaving.contains(&node.node_id);

@@ -1,4 +1,4 @@
-//! `tail`: writes the last records of a topic by timestamp, then new ones.
+//! Implements `tail`, which prints a topic's last records in timestamp order and can then follow new records.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ use crate::consume::finish;
 use crate::invocation::Invocation;
 use crate::syntax::topic_name;
 
-/// The largest `--lines`. For more records there is `consume --from -N`.
+/// The maximum value of `tail --lines`. To read more records, use `consume --from -N`.
 const RECORDS_MAX: u64 = 100_000;
 
 const EXAMPLES: &str = "\
@@ -27,8 +27,8 @@ Examples:
   tidegate tail flights -n 100 -f     the last 100, then new ones until Ctrl-C
   tidegate tail flights -n 0 -f -F '%T{rfc3339} %k\\n'
 
-Without -F and -o, a terminal gets a table, and a pipe or file gets only the values, one on each line.
-`tidegate consume --help` explains formats.";
+Without -F and -o, the output is a table on a terminal, and one value per line otherwise.
+See `tidegate consume --help` for the format syntax.";
 
 /// The arguments of `tail`.
 #[derive(Debug, clap::Args)]
@@ -37,16 +37,16 @@ pub(crate) struct Arguments {
     /// The topic's name
     #[arg(add = ArgValueCompleter::new(topic_name::complete))]
     topic: String,
-    /// Only this partition; can be repeated
+    /// Limit the command to this partition; can be repeated
     #[arg(short, long = "partition", value_name = "N", value_parser = parse_partition)]
     partitions: Vec<u32>,
-    /// The number of records
+    /// Number of records to show
     #[arg(short = 'n', long, value_name = "RECORDS", default_value_t = 10, value_parser = parse_lines)]
     lines: u64,
     /// Keep reading new records
     #[arg(short, long)]
     follow: bool,
-    /// Only records for which this CEL expression is true, such as 'value.total > 100'
+    /// Show only records that match this CEL expression, such as 'value.total > 100'
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     /// Output format of each record
@@ -56,7 +56,7 @@ pub(crate) struct Arguments {
 
 fn parse_lines(text: &str) -> Result<u64, String> {
     let lines = parse_records(text)?;
-    let too_many = || format!("it shows {} at most: for more, consume --from -{text}", count(RECORDS_MAX));
+    let too_many = || format!("the maximum is {}: for more, use consume --from -{text}", count(RECORDS_MAX));
     Some(lines).filter(|lines| *lines <= RECORDS_MAX).ok_or_else(too_many)
 }
 
@@ -84,7 +84,7 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut RecordO
     };
     let range = Range { from, until: None, follow: false };
     let known = known(&topic, &arguments.partitions, &range)?;
-    // The range has no time, so it needs no clock.
+    // The range is not time-based, so the current time does not matter.
     let tails = spans(&client, &topic.name, &known, &range, 0).await?;
     for record in &last(arguments.lines, &client, &topic.name, &tails, options.clone()).await? {
         show.record(record)?;
@@ -96,7 +96,7 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut RecordO
         let offsets = spans.iter().map(|span| (span.partition, span.next));
         match client.follow_matching(&topic.name, offsets, options.filter.as_deref()).await {
             Ok(follower) => return follow(follower, &invocation.output, show).await,
-            // Many proxies pass no WebSockets on.
+            // Many proxies do not forward WebSockets.
             Err(error) => invocation.output.note(&format!("no WebSocket ({error}); polling instead")),
         }
         let options = ReadOptions { follow: true, limit: None, ..options };
@@ -105,8 +105,8 @@ async fn tail(arguments: &Arguments, invocation: &Invocation, show: &mut RecordO
     Ok(())
 }
 
-/// Returns the last `lines` records of all partitions. Partitions are read one after the other, so at most two lists
-/// are in memory.
+/// Returns the last `lines` records across the partitions. Each partition's records are merged into the result before
+/// the next partition is read, which limits memory use.
 async fn last(
     lines: u64,
     client: &Client,

@@ -1,4 +1,4 @@
-//! `transaction …`: shows open transactions, and aborts one.
+//! Implements the `transaction` commands, which inspect and abort open transactions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use crate::security::words::{listed, safe};
 /// The subcommands of `transaction`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TransactionCommand {
-    /// List the transactions that have not ended, the oldest first
+    /// List unfinished transactions, oldest first
     #[command(after_help = "Examples:\n  tidegate transaction list\n  tidegate transaction list --topic orders")]
     List {
-        /// Only those that write this topic
+        /// List only transactions that write to this topic
         #[arg(short, long, value_name = "NAME")]
         topic: Option<String>,
     },
-    /// Show a transaction's state, and where readers wait for it
+    /// Show a transaction's state, and the partitions in which it blocks consumers
     #[command(after_help = "Examples:\n  tidegate transaction describe 10c5e1f07a93b2d4000701a1fcd3e580")]
     Describe {
         /// The transaction's id
         id: TransactionId,
     },
-    /// Abort a transaction. No reader gets its records, and its commit fails
+    /// Abort a transaction. Its records are never committed, and its producer's commit fails
     #[command(after_help = "Examples:\n  tidegate transaction abort 10c5e1f07a93b2d4000701a1fcd3e580")]
     Abort {
         /// The transaction's id

@@ -1,4 +1,4 @@
-//! The calls of a backup and a restore, besides those for records.
+//! Requests that export and import the metadata of a backup: topic histories, committed offsets and accounts.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -9,85 +9,89 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, ResponseLimit};
 
-/// The largest export of accounts.
+/// The maximum size of an account export.
 const EXPORT_BYTES_MAX: usize = 1 << 30;
 
-/// What a restore needs so that the cursors of a topic go on.
+/// The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore: the
+/// topic's leader epochs and missing offset ranges.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicHistory {
-    /// The topic's own log, then those from which it was restored.
+    /// The topic's incarnations (lifetimes from creation to deletion): the current one, followed by the earlier ones
+    /// from whose backups the topic was restored.
     pub logs: Vec<HistoryLog>,
-    /// The partitions that lack records.
+    /// The partitions that lack records within their offset range, because compaction removed tombstones or a backup
+    /// missed records.
     pub removed: Vec<RemovedRecords>,
 }
 
-/// The records that a topic had between its creation and its deletion.
+/// One lifetime of a topic, from its creation to its deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryLog {
-    /// The id in its cursors and files.
+    /// Identifies this incarnation (lifetime) of the topic in files and in cursors, which are consumers' saved read
+    /// positions.
     pub log_id: String,
     /// The partitions by index.
     pub partitions: Vec<HistoryPartition>,
 }
 
-/// One partition of a log.
+/// A partition's end offset and leader epochs in one incarnation of a topic, which lasts from the topic's creation to
+/// its deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryPartition {
-    /// The topic has the records of this log below this offset.
+    /// The offset below which the current partition has the same records as it had in the topic lifetime (creation to
+    /// deletion) that this entry describes. For example, if a deleted topic's offsets 0 to 99 were restored from a
+    /// backup, the deleted topic's entry has 100.
     pub end_offset: u64,
     /// The leader epochs that have ended, ascending.
     pub epochs: Vec<HistoryEpoch>,
 }
 
-/// The end of a leader epoch.
+/// A past leader epoch and the offset at which it ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEpoch {
-    /// The epoch.
     pub leader_epoch: i32,
-    /// A position of this epoch, or of an earlier one, is valid up to this offset.
+    /// The offset at which the leader epoch ended. A consumer's position from this epoch or an earlier one is valid
+    /// only up to this offset.
     pub end_offset: u64,
 }
 
-/// The records that a partition lacks between its start and its end.
+/// The records that are missing between a partition's start and end offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedRecords {
-    /// The partition.
     pub partition: u32,
     /// The offset after the last tombstone that compaction has removed.
     pub tombstone_horizon: u64,
-    /// Records that were deleted before a backup has copied them, ascending.
+    /// Ranges of records that were deleted before a backup could copy them, in ascending order.
     pub holes: Vec<HistoryHole>,
 }
 
-/// Offsets whose records are missing.
+/// A range of offsets whose records were deleted before a backup could copy them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HistoryHole {
-    /// The first offset.
+    /// The first missing offset.
     pub from_offset: u64,
-    /// The offset after the last one.
+    /// The offset after the last missing offset.
     pub to_offset: u64,
 }
 
-/// A committed offset with its text.
+/// A committed offset with its metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedOffset {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// The offset of the next record to read.
     pub next_offset: u64,
-    /// The text that was committed with it.
+    /// The string that the consumer committed with the offset.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }
 
-/// All accounts at one moment.
+/// A snapshot of all accounts (users, keys, tokens, ACLs and quotas), for a backup.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountExport {
-    /// The id of these entries.
+    /// Identifies this export, which may take several requests to import.
     pub export_id: String,
-    /// Opaque texts. They have the hashes of passwords.
+    /// The accounts as opaque strings. They contain password hashes.
     pub entries: Vec<String>,
 }
 
@@ -98,38 +102,38 @@ impl std::fmt::Debug for AccountExport {
 }
 
 impl Client {
-    /// Returns the history of a topic.
+    /// Returns a topic's leader epochs and missing offset ranges, which a backup saves with the records.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `topic-restoring` or `leader-unavailable`; else as any call.
+    /// Fails with `topic-not-found`, `topic-restoring` or `leader-unavailable`. The common request errors also apply.
     pub async fn topic_history(&self, topic: &str) -> Result<TopicHistory, Error> {
         self.send(&Call::new(Method::GET, ["topics", topic, "history"])).await?.json()
     }
 
-    /// Creates a topic if it is missing, and closes it for clients. `topic` needs its number of partitions. The call
-    /// can be repeated.
+    /// Starts a restore: creates the topic if it does not exist, and makes it unavailable to clients. `topic` must
+    /// specify the number of partitions. Safe to retry.
     ///
     /// # Errors
-    /// As [`Client::create_topic`].
+    /// Same as [`Client::create_topic`].
     pub async fn begin_restore(&self, name: &str, topic_id: &str, topic: &NewTopic) -> Result<(), Error> {
         let mut body = json!(topic);
         body["topic_id"] = topic_id.into();
         self.send(&Call::new(Method::PUT, ["topics", name, "restore"]).json(&body)?).await.map(drop)
     }
 
-    /// Opens a restored topic for clients. The call can be repeated.
+    /// Makes a restored topic available to clients. Safe to retry.
     ///
     /// # Errors
-    /// A problem `topic-not-found` or `validation-failed`; else as any call.
+    /// Fails with `topic-not-found` or `validation-failed`. The common request errors also apply.
     pub async fn finish_restore(&self, name: &str, history: &TopicHistory) -> Result<(), Error> {
         let body = json!({"history": json!(history).to_string()});
         self.send(&Call::new(Method::POST, ["topics", name, "restore", "finish"]).json(&body)?).await.map(drop)
     }
 
-    /// Returns the offsets at which a group continues.
+    /// Returns the offsets from which a group would resume reading.
     ///
     /// # Errors
-    /// A problem `group-not-found`; else as any call.
+    /// Fails with `group-not-found`. The common request errors also apply.
     pub async fn export_offsets(&self, group: &str) -> Result<Vec<SavedOffset>, Error> {
         #[derive(Deserialize)]
         struct Offsets {
@@ -138,32 +142,32 @@ impl Client {
         Ok(self.send(&Call::new(Method::GET, ["groups", group, "offsets"])).await?.json::<Offsets>()?.offsets)
     }
 
-    /// As [`Client::commit_offsets`], with the texts. A group with members takes offsets of topics that are being
-    /// restored.
+    /// Like [`Client::commit_offsets`], but also sets each offset's metadata. Offsets of topics that are being restored
+    /// are accepted even if the group has members.
     ///
     /// # Errors
-    /// A problem `group-not-empty`; else as any call.
+    /// Fails with `group-not-empty`. The common request errors also apply.
     pub async fn import_offsets(&self, group: &str, offsets: &[SavedOffset]) -> Result<(), Error> {
         self.send(&Call::new(Method::PUT, ["groups", group, "offsets"]).json(&json!({"offsets": offsets}))?)
             .await
             .map(drop)
     }
 
-    /// Returns all accounts.
+    /// Exports all users, keys, tokens, ACLs and quotas for a backup.
     ///
     /// # Errors
-    /// A problem `forbidden` unless the caller is an administrator; else as any call.
+    /// Fails with `forbidden` unless the caller is an administrator. The common request errors also apply.
     pub async fn export_accounts(&self) -> Result<AccountExport, Error> {
         self.send(&Call::new(Method::POST, ["security", "export"]).bounded(ResponseLimit::Bytes(EXPORT_BYTES_MAX)))
             .await?
             .json()
     }
 
-    /// Adds the entries of an export from `first` on, as many as fit into a request. Returns the place of the next
-    /// entry. The call can be repeated.
+    /// Imports as many of the export's account entries as fit in one request, starting at index `first`. Returns the
+    /// index of the next entry to import. Safe to retry.
     ///
     /// # Errors
-    /// A problem `cluster-change-refused` or `validation-failed`; else as any call.
+    /// Fails with `cluster-change-refused` or `validation-failed`. The common request errors also apply.
     pub async fn import_accounts(&self, export: &AccountExport, first: usize) -> Result<usize, Error> {
         const PART_BYTES: usize = 128 << 10;
         let mut entries = Vec::new();

@@ -1,4 +1,4 @@
-//! How a server describes topics, partitions, nodes and the cluster.
+//! Response types that describe topics, partitions, nodes and the cluster.
 
 use std::collections::BTreeMap;
 
@@ -7,38 +7,37 @@ use serde::{Deserialize, Serialize};
 /// A topic in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicSummary {
-    /// The topic's name.
     pub name: String,
     /// The number of partitions.
     pub partition_count: u32,
-    /// Replicas of each partition.
+    /// The number of replicas of each partition.
     pub replication_factor: u16,
-    /// Whether the cluster uses the topic itself.
+    /// Whether this is one of the cluster's internal topics.
     pub internal: bool,
 }
 
 /// A topic with its partitions and configs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicDescription {
-    /// The topic's name.
     pub name: String,
-    /// The topic's id, which a topic of the same name created later does not have.
+    /// The topic's unique id. A topic that is deleted and created again gets a new id.
     pub topic_id: String,
     /// The partitions by index.
     pub partitions: Vec<PartitionDescription>,
-    /// Replicas of each partition.
+    /// The number of replicas of each partition.
     pub replication_factor: u16,
-    /// All configs with their values and sources.
+    /// All of the topic's configs, each with its value and where that value is set.
     pub config: BTreeMap<String, ConfigEntry>,
-    /// Whether the cluster uses the topic itself.
+    /// Whether this is one of the cluster's internal topics.
     pub internal: bool,
     /// Whether a restore of the topic has begun and not finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
-    /// The user in whose share the topic counts; `None` if it has none, or without `describe` on the cluster.
+    /// The user whose resource limits the topic counts against. `None` if the topic has no owner, or if the caller
+    /// lacks `describe` on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Faults of the topic's partitions and of the disk.
+    /// The topic's health report, which lists the current faults of its partitions and of the disk.
     #[serde(default)]
     pub health: Health,
 }
@@ -56,27 +55,29 @@ pub struct PartitionDescription {
     pub leader_epoch: i32,
     /// The nodes that store the partition.
     pub replicas: Vec<u64>,
-    /// The replicas that have all acknowledged records.
+    /// The node ids of the in-sync replicas (ISR).
     pub in_sync_replicas: Vec<u64>,
-    /// The first stored offset, if the leader has the partition open.
+    /// The log start offset. Present only if the partition's leader has opened its log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earliest_offset: Option<u64>,
-    /// The offset after the last acknowledged record, if the leader has the partition open and knows that offset.
+    /// The high watermark. Present only if the partition's leader has opened its log and knows the high watermark.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest_offset: Option<u64>,
-    /// No transaction is open below this offset. `None` without `latest_offset`.
+    /// The last stable offset, below which no transaction is open. `None` if `latest_offset` is `None`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_stable_offset: Option<u64>,
-    /// Bytes of the partition's segments, if the leader has it open.
+    /// The total size of the partition's segments. Present only if the partition's leader has opened its log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<u64>,
-    /// `online`, `read-only` or `offline`. Newer servers may have more states.
+    /// The partition's state: `online`, `read-only` (after a failed write or sync) or `offline` (neither readable nor
+    /// writable). Newer servers may have more states.
     #[serde(default)]
     pub state: String,
 }
 
 impl PartitionDescription {
-    /// The offset below which committed records can be read, if the leader knows it.
+    /// The offset up to which consumers can read: the last stable offset or, if that was not reported, the high
+    /// watermark.
     pub fn readable_end(&self) -> Option<u64> {
         self.last_stable_offset.or(self.latest_offset)
     }
@@ -94,28 +95,26 @@ pub struct ConfigEntry {
 /// A cluster with its nodes and its health.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterDescription {
-    /// The cluster's id.
     pub cluster_id: String,
     /// The version of the metadata that this description shows.
     pub metadata_version: u64,
     /// The leader of the metadata quorum, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub controller: Option<u64>,
-    /// The cluster's nodes.
     pub nodes: Vec<NodeDescription>,
     /// Voters of the metadata quorum.
     pub voters: Vec<u64>,
-    /// Partitions that can be neither read nor written.
+    /// The number of partitions that can be neither read nor written.
     pub offline_partitions: u64,
-    /// Partitions with fewer in-sync replicas than replicas.
+    /// The number of partitions with fewer in-sync replicas than replicas.
     pub under_replicated_partitions: u64,
     /// Up to 100 topics whose replication factor is below the cluster's default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topics_below_default_replication: Vec<String>,
-    /// Up to 100 partitions whose replicas are in fewer racks than they could be.
+    /// Up to 100 partitions whose replicas could be spread over more racks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions_lacking_racks: Vec<GroupTopicPartition>,
-    /// Faults of partitions and nodes.
+    /// The cluster's health report, which lists the current faults of partitions and nodes.
     #[serde(default)]
     pub health: Health,
 }
@@ -123,29 +122,27 @@ pub struct ClusterDescription {
 /// The health of a node or of a topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// `healthy` or `degraded`.
+    /// The overall result of the health report: `healthy` or `degraded`.
     pub status: String,
     /// The faults, the most severe first. The server limits their number.
     pub faults: Vec<Fault>,
-    /// The number of all faults.
+    /// The total number of faults, including any that `faults` omits.
     pub fault_count: u64,
 }
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GroupTopicPartition {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
 }
 
-/// One fault.
+/// A problem with a partition or a node, as listed in a health report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// The kind of fault in kebab-case.
+    /// The kind of fault, such as `node-unresponsive` or `peer-unreachable`.
     pub code: String,
-    /// The node that has the fault; `None` if the metadata shows it.
+    /// The node that has the fault; `None` if the fault was derived from the cluster metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
     /// The affected topic; `None` if the whole node is affected.
@@ -156,21 +153,21 @@ pub struct Fault {
     pub partition: Option<u32>,
     /// When the fault was found, in milliseconds since 1970.
     pub since: i64,
-    /// The cause.
+    /// A human-readable description of the fault's cause.
     pub detail: String,
-    /// What to do.
+    /// What the operator should do about the fault.
     pub advice: String,
 }
 
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeDescription {
-    /// The node's id.
     pub node_id: u64,
-    /// The node's state, such as `online`.
+    /// The node's state: `online`, `fenced` (starting or not responding), `stopping` (in a controlled shutdown),
+    /// `draining` (moving partition leadership to other nodes) or `drained` (finished draining). Newer servers may have
+    /// more states.
     #[serde(default)]
     pub state: String,
-    /// The node's roles.
     #[serde(default)]
     pub roles: Vec<String>,
     /// The address for clients.

@@ -1,4 +1,4 @@
-//! Consumer groups from outside: their members, and how far they are.
+//! Administration of consumer groups: listing, describing and deleting groups, and resetting their offsets.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -14,30 +14,30 @@ use crate::transport::call::Call;
 pub struct GroupSummary {
     /// The group's name.
     pub group_id: String,
-    /// `empty`, `reconciling` or `stable`.
+    /// The group's state: `empty` (no members), `reconciling` (partitions are moving between members) or `stable`.
     pub state: String,
     /// The number of members.
     pub member_count: usize,
-    /// The user in whose share the group counts; `None` if it has none, or without `describe` on the cluster.
+    /// The user whose resource limits the group counts against. `None` if the group has no owner, or if the caller
+    /// lacks `describe` on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
 }
 
-/// A group with its members, and how far it is.
+/// A group with its members, committed offsets and lag.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GroupDescription {
     /// The group's name.
     pub group_id: String,
-    /// `empty`, `reconciling` or `stable`.
+    /// The group's state: `empty` (no members), `reconciling` (partitions are moving between members) or `stable`.
     pub state: String,
-    /// Rises with each change of members, subscriptions and topics.
+    /// The group epoch, which increases whenever the members, their subscriptions or the subscribed topics change.
     pub epoch: i32,
-    /// The records that the group has not read yet.
+    /// The number of records that the group has not read yet.
     pub lag_records: u64,
-    /// The age of the oldest of them in seconds, by its timestamp; `None` if it cannot be read.
+    /// The age of the oldest unread record, based on its timestamp; `None` if that record cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
-    /// The members.
     pub members: Vec<GroupMember>,
     /// The partitions that the group reads or has read.
     pub partitions: Vec<GroupPartition>,
@@ -52,23 +52,21 @@ pub struct GroupMember {
     pub client_id: String,
     /// The member's partitions.
     pub assignment: Vec<GroupTopicPartition>,
-    /// The name that the client keeps when it starts again, if it has one.
+    /// The id that a static member keeps across restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_id: Option<String>,
-    /// Whether the member has left, and its partitions are kept for it.
+    /// Whether the member has left temporarily. It keeps its partitions until its session times out.
     #[serde(default)]
     pub away: bool,
-    /// `classic` or `consumer` for a Kafka client.
+    /// The group protocol of a Kafka client: `classic` or `consumer`. `None` for a member that uses HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_protocol: Option<String>,
 }
 
-/// How far a group is in a partition.
+/// A group's committed offset and lag in one partition.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GroupPartition {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// The committed offset, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,7 +77,7 @@ pub struct GroupPartition {
     /// The records that the group has not read yet; `None` if the partition is not available.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_records: Option<u64>,
-    /// The age of the oldest of them in seconds, by its timestamp; `None` if it cannot be read.
+    /// The age of the oldest unread record, based on its timestamp; `None` if that record cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
     /// The member that reads the partition.
@@ -90,40 +88,39 @@ pub struct GroupPartition {
 /// An offset to commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOffset {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// The offset of the next record to read.
     pub next_offset: u64,
-    /// If given, the offset that must be committed now.
+    /// If set, the commit succeeds only if the currently committed offset equals this value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_next_offset: Option<u64>,
 }
 
-/// Where a group continues in each partition. An offset outside a partition becomes its nearest end.
+/// The target of an offset reset. An offset that is out of range is clamped to the partition's start or end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupReset {
-    /// At the earliest record.
+    /// Resets to the partition's earliest record.
     Earliest,
-    /// At the end.
+    /// Resets to the end of the partition.
     Latest,
-    /// At this offset.
+    /// Resets to this offset.
     Offset(u64),
-    /// At the first record with at least this timestamp, in ms since 1970; at the end if there is none.
+    /// Resets to the first record with at least this timestamp, in ms since 1970, or to the end of the partition if
+    /// there is no such record.
     Timestamp(i64),
-    /// This number of records before the end.
+    /// Resets to this number of records before the end of the partition.
     Tail(u64),
-    /// This number of offsets later; earlier if it is negative.
+    /// Moves the group's position forward by this many offsets, or back if the number is negative.
     Shift(i64),
 }
 
 impl Client {
-    /// Plans new offsets in `topics`, or without any in all topics of the group. [`Client::commit_offsets`] applies the
-    /// plan.
+    /// Computes the offsets for a reset of `topics`, or of all the group's topics if `topics` is empty. Pass the result
+    /// to [`Client::commit_offsets`] to apply it.
     ///
     /// # Errors
-    /// A problem `group-not-found` or `topic-not-found`; errors of any call.
+    /// Fails with `group-not-found` or `topic-not-found`. The common request errors also apply.
     pub async fn plan_reset(&self, group: &str, topics: &[String], to: GroupReset) -> Result<Vec<GroupOffset>, Error> {
         #[derive(Deserialize)]
         struct Plan {
@@ -145,7 +142,7 @@ impl Client {
     /// Lists the groups.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
         #[derive(Deserialize)]
         struct Page {
@@ -158,7 +155,7 @@ impl Client {
     /// Returns how many records a group has not read yet; `None` if the lag of a partition is unknown.
     ///
     /// # Errors
-    /// A problem `group-not-found`; errors of any call.
+    /// Fails with `group-not-found`. The common request errors also apply.
     pub async fn group_lag(&self, group: &str) -> Result<Option<u64>, Error> {
         #[derive(Deserialize)]
         struct Lag {
@@ -172,15 +169,15 @@ impl Client {
     /// Describes a group.
     ///
     /// # Errors
-    /// A problem `group-not-found`; errors of any call.
+    /// Fails with `group-not-found`. The common request errors also apply.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, Error> {
         self.send(&Call::new(Method::GET, ["groups", group])).await?.json()
     }
 
-    /// Deletes a group without members.
+    /// Deletes a group. The group must have no members.
     ///
     /// # Errors
-    /// A problem `group-not-found` or `group-not-empty`; errors of any call.
+    /// Fails with `group-not-found` or `group-not-empty`. The common request errors also apply.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["groups", group])).await.map(|_| ())
     }
@@ -188,15 +185,15 @@ impl Client {
     /// Deletes a group's offsets in a topic that none of its members reads.
     ///
     /// # Errors
-    /// A problem `group-not-found`, `topic-not-found` or `group-not-empty`; errors of any call.
+    /// Fails with `group-not-found`, `topic-not-found` or `group-not-empty`. The common request errors also apply.
     pub async fn delete_offsets(&self, group: &str, topic: &str) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["groups", group, "offsets"]).query("topic", topic)).await.map(|_| ())
     }
 
-    /// Sets offsets of a group without members: all of them, or none.
+    /// Sets a group's offsets atomically. The group must have no members.
     ///
     /// # Errors
-    /// A problem `group-not-empty` or `offset-changed`; errors of any call.
+    /// Fails with `group-not-empty` or `offset-changed`. The common request errors also apply.
     pub async fn commit_offsets(&self, group: &str, offsets: &[GroupOffset]) -> Result<(), Error> {
         let call = Call::new(Method::PUT, ["groups", group, "offsets"]).json(&json!({"offsets": offsets}))?;
         self.send(&call).await.map(|_| ())

@@ -1,4 +1,4 @@
-//! Calls that change the nodes of a cluster: add, remove, replace, drain, upgrade.
+//! Requests that list, add, remove, replace and drain a cluster's nodes, and that finalize an upgrade.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -8,27 +8,27 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::Call;
 
-/// The cluster version, and the versions of the nodes.
+/// The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each
+/// node supports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradePlan {
-    /// The version of the formats that the nodes write.
+    /// The current cluster version, which determines the data formats that the nodes write.
     pub cluster_version: u32,
-    /// The highest version that all nodes support.
+    /// The highest cluster version that all nodes support. Finalizing the upgrade raises the cluster to this version.
     pub target_version: u32,
     /// The nodes, by id.
     pub nodes: Vec<NodeVersions>,
 }
 
-/// The program of a node, as of its last start.
+/// The software version that a node reported when it last started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVersions {
-    /// The node's id.
     pub node_id: u64,
-    /// The release of its program.
+    /// The Tidegate release that the node runs.
     pub release: String,
-    /// The lowest cluster version that the program supports.
+    /// The lowest cluster version that the node's binary supports.
     pub min_version: u32,
-    /// The highest cluster version that the program supports.
+    /// The highest cluster version that the node's binary supports.
     pub max_version: u32,
 }
 
@@ -42,7 +42,7 @@ impl Client {
     /// Returns all nodes. Every valid credential may call it.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_nodes(&self) -> Result<Vec<NodeDescription>, Error> {
         self.pages(|| Call::new(Method::GET, ["nodes"])).await
     }
@@ -50,15 +50,15 @@ impl Client {
     /// Describes a node.
     ///
     /// # Errors
-    /// A problem `node-not-found`; else as any call.
+    /// Fails with `node-not-found`. The common request errors also apply.
     pub async fn describe_node(&self, node_id: u64) -> Result<NodeDescription, Error> {
         self.send(&Call::new(Method::GET, ["nodes", &node_id.to_string()])).await?.json()
     }
 
-    /// Adds the node that waits at a peer address (`host:port`). Returns its id.
+    /// Adds a node that is waiting to join at `peer_address` (`host:port`). Returns the node's id.
     ///
     /// # Errors
-    /// A problem `cluster-change-refused`; else as any call.
+    /// Fails with `cluster-change-refused`. The common request errors also apply.
     pub async fn add_node(&self, peer_address: &str) -> Result<u64, Error> {
         #[derive(Deserialize)]
         struct Accepted {
@@ -68,29 +68,29 @@ impl Client {
         Ok(self.send(&call).await?.json::<Accepted>()?.node_id)
     }
 
-    /// Removes a node without replicas.
+    /// Removes a node. The node must have no replicas.
     ///
     /// # Errors
-    /// A problem `node-not-found` or `cluster-change-refused`; else as any call.
+    /// Fails with `node-not-found` or `cluster-change-refused`. The common request errors also apply.
     pub async fn remove_node(&self, node_id: u64) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["nodes", &node_id.to_string()])).await.map(|_| ())
     }
 
-    /// Accepts a node with an empty data directory in the place of the node with the same id. `peer_address` is needed
-    /// if it has changed.
+    /// Lets a node with an empty data directory replace the former node with the same id. Pass `peer_address` if the
+    /// address has changed.
     ///
     /// # Errors
-    /// A problem `node-not-found` or `cluster-change-refused`; else as any call.
+    /// Fails with `node-not-found` or `cluster-change-refused`. The common request errors also apply.
     pub async fn replace_node(&self, node_id: u64, peer_address: Option<&str>) -> Result<(), Error> {
         self.send(&Call::new(Method::POST, ["nodes", &node_id.to_string(), "replace"]).json(&At { peer_address })?)
             .await
             .map(|_| ())
     }
 
-    /// Begins or ends the draining of a node.
+    /// Starts draining a node, which moves partition leadership to other nodes. Stops draining if `drained` is false.
     ///
     /// # Errors
-    /// A problem `node-not-found` or `cluster-change-refused`; else as any call.
+    /// Fails with `node-not-found` or `cluster-change-refused`. The common request errors also apply.
     pub async fn drain_node(&self, node_id: u64, drained: bool) -> Result<NodeDescription, Error> {
         self.send(&Call::new(Method::POST, ["nodes", &node_id.to_string(), if drained { "drain" } else { "undrain" }]))
             .await?
@@ -100,7 +100,7 @@ impl Client {
     /// Returns the cluster version and the versions of the nodes.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn plan_upgrade(&self) -> Result<UpgradePlan, Error> {
         self.send(&Call::new(Method::GET, ["cluster", "upgrade"])).await?.json()
     }
@@ -108,7 +108,7 @@ impl Client {
     /// Raises the cluster version to the highest that all nodes support. This cannot be undone.
     ///
     /// # Errors
-    /// A problem `cluster-change-refused`; else as any call.
+    /// Fails with `cluster-change-refused`. The common request errors also apply.
     pub async fn finalize_upgrade(&self) -> Result<UpgradePlan, Error> {
         self.send(&Call::new(Method::POST, ["cluster", "upgrade", "finalize"])).await?.json()
     }

@@ -1,4 +1,4 @@
-//! Calls that administer topics, groups, accounts and the cluster.
+//! Requests that administer topics, groups, transactions, accounts and the cluster.
 
 pub mod backup;
 pub mod description;

@@ -1,4 +1,4 @@
-//! Calls that move the replicas and the leaders of partitions.
+//! Requests for partition reassignments and leader elections.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -8,42 +8,39 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::Call;
 
-/// What [`Client::plan_moves`] is to achieve.
+/// The input of [`Client::plan_moves`]: which topics to balance across which brokers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct MoveGoal {
-    /// The topics to spread; `None` for all that the caller may describe.
+    /// The topics whose replicas are to be balanced; `None` for all topics that the caller may describe.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topics: Option<Vec<String>>,
     /// The brokers that get the replicas; `None` for all that are online and not drained.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<Vec<u64>>,
-    /// Partitions with fewer replicas get this number.
+    /// Partitions with fewer replicas than this are raised to this replication factor.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_replication_factor: Option<u16>,
 }
 
-/// A move that a node proposes. Collect such moves into a [`MovePlan`] to begin them.
+/// A partition move that the server proposes. To carry out proposed moves, collect them into a [`MovePlan`].
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ProposedMove {
-    /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// The replicas before the move.
     pub from: Vec<u64>,
-    /// The replicas after it, the preferred leader first.
+    /// The replicas after the move, with the preferred leader first.
     pub to: Vec<u64>,
-    /// The size of the leader's log; `None` if no leader answers.
+    /// The size of the leader's log; `None` if no leader responds.
     pub size_bytes: Option<u64>,
 }
 
-/// The replicas that partitions are to have.
+/// A reassignment request: the target replicas of each listed partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MovePlan {
-    /// The partitions.
     pub partitions: Vec<PlannedMove>,
-    /// The limit for copying, for each node that gets replicas.
+    /// The replication throttle for each node that receives replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_second: Option<u64>,
 }
@@ -55,28 +52,25 @@ impl FromIterator<ProposedMove> for MovePlan {
     }
 }
 
-/// The replicas that a partition is to have.
+/// The target replicas of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedMove {
-    /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// The ids of the nodes, the preferred leader first.
     pub replicas: Vec<u64>,
 }
 
-/// A plan that is being carried out, or has ended.
+/// A running or finished partition reassignment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
-    /// Its id.
     pub reassignment_id: u64,
-    /// `running`, `completed` or `cancelled`.
+    /// The state of the reassignment: `running`, `completed` or `cancelled`.
     pub state: String,
     /// The number of partitions in the plan.
     pub partition_count: u32,
-    /// The limit for copying to each node, if there is one.
+    /// The replication throttle for each node that receives replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_second: Option<u64>,
     /// The partitions that are still being moved.
@@ -86,28 +80,25 @@ pub struct Reassignment {
 /// A partition that is being moved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovingPartition {
-    /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// The replicas before the move.
     pub from: Vec<u64>,
-    /// The replicas after it.
+    /// The replicas after the move.
     pub to: Vec<u64>,
-    /// Those of them that are not in sync yet.
+    /// The target replicas that are not in sync yet.
     pub waiting_for: Vec<u64>,
 }
 
 /// The result of an election for one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Election {
-    /// The topic's name.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
-    /// `elected`, `not-needed` or `not-available`.
+    /// The outcome of the election: `elected`, `not-needed` (the preferred replica already leads or, in an unclean
+    /// election, the partition already has a leader) or `not-available` (no new leader can be elected now).
     pub result: String,
-    /// The leader afterwards, if there is one.
+    /// The partition's leader after the election, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<u64>,
 }
@@ -122,24 +113,24 @@ impl Client {
     /// Returns the moves that spread topics over nodes and racks. The call changes nothing.
     ///
     /// # Errors
-    /// A problem `validation-failed` or `topic-not-found`; else as any call.
+    /// Fails with `validation-failed` or `topic-not-found`. The common request errors also apply.
     pub async fn plan_moves(&self, goal: &MoveGoal) -> Result<Vec<ProposedMove>, Error> {
         let call = Call::new(Method::POST, ["reassignments", "plan"]).json(goal)?;
         Ok(self.send(&call).await?.json::<List<_>>()?.items)
     }
 
-    /// Begins to move partitions.
+    /// Starts a partition reassignment.
     ///
     /// # Errors
-    /// A problem `validation-failed` or `reassignment-in-progress`; else as any call.
+    /// Fails with `validation-failed` or `reassignment-in-progress`. The common request errors also apply.
     pub async fn reassign(&self, plan: &MovePlan) -> Result<Reassignment, Error> {
         self.send(&Call::new(Method::POST, ["reassignments"]).json(plan)?).await?.json()
     }
 
-    /// Returns the reassignments in progress, and the last ones that have ended.
+    /// Returns the running reassignments and the most recently finished ones.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn reassignments(&self) -> Result<Vec<Reassignment>, Error> {
         Ok(self.send(&Call::new(Method::GET, ["reassignments"])).await?.json::<List<_>>()?.items)
     }
@@ -147,24 +138,24 @@ impl Client {
     /// Returns one reassignment.
     ///
     /// # Errors
-    /// A problem `reassignment-not-found`; else as any call.
+    /// Fails with `reassignment-not-found`. The common request errors also apply.
     pub async fn reassignment(&self, id: u64) -> Result<Reassignment, Error> {
         self.send(&Call::new(Method::GET, ["reassignments", &id.to_string()])).await?.json()
     }
 
-    /// Gives the partitions that are still being moved their former replicas back.
+    /// Cancels a reassignment. Partitions that are still being moved return to their original replicas.
     ///
     /// # Errors
-    /// A problem `reassignment-not-found` or `cluster-change-refused`; else as any call.
+    /// Fails with `reassignment-not-found` or `cluster-change-refused`. The common request errors also apply.
     pub async fn cancel_reassignment(&self, id: u64) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["reassignments", &id.to_string()])).await.map(|_| ())
     }
 
-    /// Makes the first replicas the leaders of one partition, or of all. An unclean election instead gives partitions
-    /// without a leader one that may lack acknowledged records.
+    /// Runs a preferred leader election for one partition or for all. With `is_unclean`, it instead elects leaders for
+    /// partitions that have none, even if the new leader may lack acknowledged records.
     ///
     /// # Errors
-    /// A problem `validation-failed`; else as any call.
+    /// Fails with `validation-failed`. The common request errors also apply.
     pub async fn elect_leaders(
         &self,
         partition: Option<(&str, u32)>,

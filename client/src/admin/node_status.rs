@@ -1,4 +1,4 @@
-//! Calls about a node: liveness, readiness, version.
+//! Requests that check a node's liveness, readiness and version.
 
 use reqwest::Method;
 use serde::Deserialize;
@@ -10,31 +10,31 @@ use crate::transport::call::Call;
 /// The response of a node that is alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Liveness {
-    /// The header `Date`, which has the node's time in whole seconds.
+    /// The `Date` header: the node's current time, in whole seconds.
     pub date: Option<String>,
 }
 
 impl Client {
-    /// Checks that the node's process answers.
+    /// Checks that the node's process responds.
     ///
     /// # Errors
-    /// [`Error::BadResponse`] if the response does not come from a node; errors of any call.
+    /// [`Error::BadResponse`] if the response does not come from a node. The common request errors also apply.
     pub async fn liveness(&self) -> Result<Liveness, Error> {
         #[derive(Deserialize)]
         struct Report {
             #[serde(rename = "status")]
             _status: String,
         }
-        let answer = self.send(&Call::unversioned(Method::GET, "livez")).await?;
-        let _: Report = answer.json()?;
-        Ok(Liveness { date: answer.header("date").ok() })
+        let response = self.send(&Call::unversioned(Method::GET, "livez")).await?;
+        let _: Report = response.json()?;
+        Ok(Liveness { date: response.header("date").ok() })
     }
 
-    /// Checks that the node accepts calls.
+    /// Checks that the node is ready to serve requests.
     ///
     /// # Errors
-    /// A problem `starting`, `draining` or `leader-unavailable`, whose field `checks` names the failed checks; errors
-    /// of any call.
+    /// Fails with `starting`, `draining` or `leader-unavailable`, whose field `checks` names the failed checks. The
+    /// common request errors also apply.
     pub async fn readiness(&self) -> Result<(), Error> {
         self.send(&Call::unversioned(Method::GET, "readyz")).await.map(|_| ())
     }
@@ -42,7 +42,7 @@ impl Client {
     /// Returns the node's version.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn server_version(&self) -> Result<String, Error> {
         #[derive(Deserialize)]
         struct Document {

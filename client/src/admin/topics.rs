@@ -1,4 +1,4 @@
-//! Calls about topics and the cluster: create, list, describe, alter, trim, delete.
+//! Requests that create, list, describe, alter, trim and delete topics, and that describe and configure the cluster.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, PAGE_ITEMS};
 
-/// The settings of a new topic. Missing ones are the cluster's defaults.
+/// The settings of a new topic. Omitted settings take the cluster's defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct NewTopic {
     /// The number of partitions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u32>,
-    /// Replicas of each partition.
+    /// The number of replicas of each partition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication_factor: Option<u16>,
     /// Configs of the topic.
@@ -24,7 +24,7 @@ pub struct NewTopic {
     pub config: BTreeMap<String, String>,
 }
 
-/// A change of a topic. Missing fields stay as they are.
+/// Changes to a topic. Omitted settings are left unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct TopicChange {
     /// The new number of partitions; it can only grow.
@@ -44,7 +44,8 @@ impl Client {
     /// Creates a topic.
     ///
     /// # Errors
-    /// A problem `topic-already-exists`, `validation-failed` or `unknown-config`; else as any call.
+    /// Fails with `topic-already-exists`, `validation-failed` or `unknown-config`. The common request errors also
+    /// apply.
     pub async fn create_topic(&self, name: &str, topic: &NewTopic) -> Result<TopicDescription, Error> {
         #[derive(Serialize)]
         struct Named<'a> {
@@ -61,16 +62,16 @@ impl Client {
     /// A topic that exists must have the given settings.
     ///
     /// # Errors
-    /// A problem `topic-differs`; else as [`Client::create_topic`].
+    /// Fails with `topic-differs`. See also [`Client::create_topic`].
     pub async fn ensure_topic(&self, name: &str, topic: &NewTopic) -> Result<(TopicDescription, bool), Error> {
-        let answer = self.send(&Call::new(Method::PUT, ["topics", name]).json(topic)?).await?;
-        Ok((answer.json()?, answer.status == 201))
+        let response = self.send(&Call::new(Method::PUT, ["topics", name]).json(topic)?).await?;
+        Ok((response.json()?, response.status == 201))
     }
 
-    /// Returns the topics whose names begin with `prefix`, by name.
+    /// Returns the topics whose names begin with `prefix`, sorted by name.
     ///
     /// # Errors
-    /// As any call.
+    /// Only the common request errors.
     pub async fn list_topics(&self, prefix: &str) -> Result<Vec<TopicSummary>, Error> {
         let prefix = Some(prefix).filter(|prefix| !prefix.is_empty());
         self.pages(|| Call::new(Method::GET, ["topics"]).query("limit", &PAGE_ITEMS).query_if("prefix", prefix)).await
@@ -79,7 +80,7 @@ impl Client {
     /// Returns a topic with its partitions and configs.
     ///
     /// # Errors
-    /// A problem `topic-not-found`; else as any call.
+    /// Fails with `topic-not-found`. The common request errors also apply.
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
         self.send(&Call::new(Method::GET, ["topics", name])).await?.json()
     }
@@ -87,7 +88,7 @@ impl Client {
     /// Changes a topic.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `validation-failed` or `unknown-config`; else as any call.
+    /// Fails with `topic-not-found`, `validation-failed` or `unknown-config`. The common request errors also apply.
     pub async fn alter_topic(&self, name: &str, change: &TopicChange) -> Result<TopicDescription, Error> {
         self.send(&Call::new(Method::PATCH, ["topics", name]).json(change)?).await?.json()
     }
@@ -95,16 +96,17 @@ impl Client {
     /// Deletes a topic and its records.
     ///
     /// # Errors
-    /// A problem `topic-not-found`; else as any call.
+    /// Fails with `topic-not-found`. The common request errors also apply.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["topics", name])).await.map(|_| ())
     }
 
-    /// Deletes a partition's records before an offset. Returns the earliest remaining offset. The call can be repeated.
+    /// Deletes a partition's records before an offset. Returns the earliest remaining offset. The request is safe to
+    /// retry.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `partition-not-found`, or `offset-out-of-range` beyond the high watermark; else as
-    /// any call.
+    /// Fails with `topic-not-found`, `partition-not-found`, or `offset-out-of-range` beyond the high watermark. The
+    /// common request errors also apply.
     pub async fn trim(&self, topic: &str, partition: u32, before_offset: u64) -> Result<u64, Error> {
         #[derive(Serialize)]
         struct Before {
@@ -124,7 +126,7 @@ impl Client {
     /// Returns the cluster's configs by name. They are the defaults of its topics.
     ///
     /// # Errors
-    /// As any call.
+    /// Only the common request errors.
     pub async fn cluster_config(&self) -> Result<BTreeMap<String, ConfigEntry>, Error> {
         let configs: Configs = self.send(&Call::new(Method::GET, ["cluster", "config"])).await?.json()?;
         Ok(configs.config)
@@ -133,7 +135,7 @@ impl Client {
     /// Sets configs of the cluster; `None` resets a config to its default. Returns all configs.
     ///
     /// # Errors
-    /// A problem `validation-failed` or `unknown-config`; else as any call.
+    /// Fails with `validation-failed` or `unknown-config`. The common request errors also apply.
     pub async fn alter_cluster_config(
         &self,
         config: &BTreeMap<String, Option<String>>,
@@ -150,7 +152,7 @@ impl Client {
     /// Returns the cluster's nodes, controller and health.
     ///
     /// # Errors
-    /// As any call.
+    /// Only the common request errors.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         self.send(&Call::new(Method::GET, ["cluster"])).await?.json()
     }

@@ -1,4 +1,4 @@
-//! Credentials, and the sources that renew them.
+//! Client authentication: secrets, and the token sources that obtain and refresh bearer tokens.
 
 pub mod oauth;
 pub(crate) mod password;

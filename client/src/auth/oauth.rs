@@ -1,4 +1,4 @@
-//! Tokens from an identity provider, by the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
+//! Obtains tokens from an identity provider with the OAuth 2.0 client credentials grant (RFC 6749, section 4.4).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use crate::transport::address::{ESCAPED, is_encrypted, is_loopback};
 use crate::transport::tls;
 use crate::transport::{causes, http_builder};
 
-/// The limit for a provider's response.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// The maximum size of the identity provider's response.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A client that is registered with an identity provider.
 #[derive(Debug, Clone)]
@@ -55,8 +55,8 @@ impl OAuthClient {
         self
     }
 
-    /// Returns the source of this client's tokens. No request is sent yet. A refusal by the provider is a problem
-    /// `token-refused`.
+    /// Returns a token source for this OAuth client. No request is sent yet. If the provider later rejects a token
+    /// request, the problem code is `token-refused`.
     ///
     /// # Errors
     /// [`Error::Input`] if the URL is neither `https://` nor on this machine, or if the authorities are invalid.
@@ -66,7 +66,7 @@ impl OAuthClient {
         };
         let wrong = || {
             Error::Input(
-                "a token URL begins with https://, or with http:// on this machine, and has no user name".to_owned(),
+                "a token URL must begin with https:// (or http:// on this machine) and have no user name".to_owned(),
             )
         };
         let url = Url::parse(&self.token_url).ok().filter(is_safe).ok_or_else(wrong)?;
@@ -97,7 +97,7 @@ impl OAuthClient {
         };
         let mut response = request.body(form.join("&")).send().await.map_err(failed)?;
         let mut body = Vec::new();
-        while body.len() <= ANSWER_BYTES_MAX
+        while body.len() <= RESPONSE_BYTES_MAX
             && let Some(part) = response.chunk().await.map_err(failed)?
         {
             body.extend_from_slice(&part);
@@ -106,18 +106,18 @@ impl OAuthClient {
     }
 }
 
-/// Reads a provider's response. An error has only its code, because other fields could repeat a secret.
+/// Parses the provider's response. Only the code of an error is kept, because other fields could echo a secret.
 fn parse(status: u16, body: &[u8]) -> Result<Token, Error> {
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    if let (200, Some(token)) = (status, answer["access_token"].as_str()) {
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    if let (200, Some(token)) = (status, response["access_token"].as_str()) {
         // Some providers send the number as a string.
-        let seconds = answer["expires_in"].as_u64().or_else(|| answer["expires_in"].as_str()?.parse().ok());
+        let seconds = response["expires_in"].as_u64().or_else(|| response["expires_in"].as_str()?.parse().ok());
         return Ok(Token { secret: token.into(), expires_in: seconds.map(Duration::from_secs) });
     }
-    let code = answer["error"]
+    let code = response["error"]
         .as_str()
         .filter(|code| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'));
-    let detail = format!("the identity provider answers with status {status} and {}", code.unwrap_or("no token"));
+    let detail = format!("the identity provider returned status {status} and {}", code.unwrap_or("no token"));
     let problem = Problem::local("token-refused", "No token from the identity provider", detail);
     Err(Error::Problem(Box::new(Problem { retryable: matches!(status, 408 | 429 | 500..), ..problem })))
 }
@@ -126,7 +126,7 @@ fn parse(status: u16, body: &[u8]) -> Result<Token, Error> {
 mod tests {
     use super::*;
 
-    /// The lifetime is optional. Only a provider's own failures are temporary.
+    /// The lifetime is optional. Only a provider's own failures are transient.
     #[test]
     fn responses() {
         for (lifetime, seconds) in

@@ -1,4 +1,4 @@
-//! Tokens for a user with a password.
+//! A token source that exchanges a user name and password for tokens.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,8 @@ struct TokenResponse {
     expires_at: Option<i64>,
 }
 
-/// Returns a source that mints tokens with `lifetime` over `transport`. No other request has the password.
+/// Returns a token source that exchanges the password for tokens valid for `lifetime`. The password is sent only in the
+/// token requests, which use `transport`.
 pub(crate) fn source(
     transport: Transport,
     user: &str,

@@ -1,4 +1,4 @@
-//! Texts that must not appear in logs.
+//! A string type for secrets that must not appear in logs.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct Secret(String);
 
 impl Secret {
-    /// Returns the text.
+    /// Returns the secret in plain text.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -1,12 +1,12 @@
-//! Tokens that the client replaces by itself.
+//! Caches the client's bearer token and refreshes it automatically.
 //!
-//! | age of the token | a call |
+//! | age of the token | what a request does |
 //! |---|---|
-//! | less than 2/3 of its lifetime | sends it |
-//! | up to 9/10 | sends it; a refresh runs in the background |
-//! | more, or refused with 401 | waits for a refresh |
+//! | less than 2/3 of its lifetime | uses the token |
+//! | up to 9/10 of its lifetime | uses the token while a refresh runs in the background |
+//! | older, or rejected with 401 | waits for a refresh |
 //!
-//! At most one refresh runs at a time. All calls that wait for it get its result.
+//! At most one refresh runs at a time, and all waiting requests share its result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,23 +23,24 @@ use super::secret::Secret;
 use crate::error::{Error, Problem};
 use crate::transport::headers::bearer;
 
-/// The time limit of a refresh.
+/// How long to wait for a new token before the refresh fails.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause after a failed refresh, while the old token is still valid.
+/// The delay before a failed token refresh is retried, while the old token is still valid.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// A longer lifetime is cut to this one, so that the clock does not overflow.
+/// Token lifetimes are capped at this value, so that computing a token's expiry time cannot overflow.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 
-/// A token and its end.
+/// A bearer token and its lifetime.
 #[derive(Debug, Clone)]
 pub struct Token {
     /// The token that follows `Bearer`.
     pub secret: Secret,
-    /// How long it is valid from now on. Without a value it is sent until a node refuses it.
+    /// The token's remaining lifetime. If `None`, the token is used until a node rejects it.
     pub expires_in: Option<Duration>,
 }
 
-/// Provides the tokens of a client: see [`crate::ClientBuilder::token_source`]. Clones share their token.
+/// Obtains and refreshes a client's bearer token: see [`crate::ClientBuilder::token_source`]. Clones share the cached
+/// token.
 #[derive(Clone)]
 pub struct TokenSource(Arc<Shared>);
 
@@ -48,18 +49,18 @@ struct Shared {
     state: Mutex<State>,
 }
 
-/// Receives the result of a refresh.
+/// A channel on which requests wait for the result of a token refresh.
 type Refresh = watch::Receiver<Option<Result<Arc<Issued>, Error>>>;
 
 #[derive(Default)]
 struct State {
     token: Option<Arc<Issued>>,
-    /// When the next refresh in the background begins.
+    /// The time from which a request triggers a background refresh of the token.
     refresh_at: Option<Instant>,
     running: Option<Refresh>,
 }
 
-/// A token that the source has returned.
+/// A cached bearer token, with its `Authorization` header and the time until which it can be used.
 #[derive(Debug)]
 pub(crate) struct Issued {
     pub(crate) secret: Secret,
@@ -75,30 +76,31 @@ impl std::fmt::Debug for TokenSource {
 }
 
 impl TokenSource {
-    /// Returns a source that calls `fetch` for each token. `fetch` has 30 s, and must not use a client with this
-    /// source.
+    /// Returns a source that calls `fetch` whenever it needs a token. `fetch` must finish within 30 s, and must not use
+    /// a client that depends on this source.
     ///
-    /// An error of `fetch` fails the calls that wait for the token, without side effects. Producers and consumers try
-    /// again if the error is temporary, such as [`Error::Connect`]. They stop after [`Error::Input`].
+    /// If `fetch` fails, the requests that wait for the token fail without side effects. Producers and consumers retry
+    /// if the error is transient, such as [`Error::Connect`]. They stop after [`Error::Input`].
     pub fn new<F: Future<Output = Result<Token, Error>> + Send + 'static>(
         fetch: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(Shared { fetch: Box::new(move || fetch().boxed()), state: Mutex::default() }))
     }
 
-    /// Returns the token for a request, which waits for it no longer than `limit`.
+    /// Returns the token to use for a request, waiting at most `limit` for a refresh.
     pub(crate) async fn current_within(&self, limit: Duration) -> Result<Arc<Issued>, Error> {
         tokio::time::timeout(limit, self.token_except(None))
             .await
             .unwrap_or_else(|_| Err(without_token(Error::Timeout(limit))))
     }
 
-    /// Returns a token that the source has returned later than `old`. Other calls can use `old` in the meantime.
+    /// Returns a token that is newer than `old`. Other requests can keep using `old` in the meantime.
     pub(crate) async fn newer_than(&self, old: &Arc<Issued>) -> Result<Arc<Issued>, Error> {
         self.token_except(Some(old)).await
     }
 
-    /// Forgets a token that a node has refused, unless it was replaced already.
+    /// Drops the cached token after a node has rejected it, so that the next request gets a new one. Does nothing if
+    /// the cache already holds a different token.
     pub(crate) fn discard(&self, refused: &Arc<Issued>) {
         self.state().token.take_if(|token| Arc::ptr_eq(token, refused));
     }
@@ -117,10 +119,12 @@ impl TokenSource {
             self.start(&mut state)
         };
         let result = refresh.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-        result.unwrap_or_else(|| Err(Error::Input("the token source has ended without a result".to_owned())))
+        result.unwrap_or_else(|| {
+            Err(Error::Input("cannot get a token: the token source stopped without a result".to_owned()))
+        })
     }
 
-    /// Returns the refresh that runs, or starts one. It is a task of its own, so a cancelled call does not end it.
+    /// Returns the running refresh, or starts one. The refresh has its own task, so it survives a cancelled request.
     fn start(&self, state: &mut State) -> Refresh {
         // The channel is closed if the task has panicked, or if its runtime has ended.
         if let Some(running) = state.running.as_ref().filter(|running| running.has_changed().is_ok()) {
@@ -133,7 +137,7 @@ impl TokenSource {
     }
 
     async fn refresh(&self) -> Result<Arc<Issued>, Error> {
-        // The lifetime counts from before the request, so the token ends later than assumed, not earlier.
+        // Count the lifetime from before the request, so that the token never expires earlier than the client assumes.
         let start = Instant::now();
         let fetched = tokio::time::timeout(REFRESH_TIMEOUT, (self.0.fetch)())
             .await
@@ -156,14 +160,14 @@ impl TokenSource {
     }
 }
 
-/// The error of a call that was not sent, because the source has failed with `error`.
+/// Builds the error for a request that was not sent because the token source failed with `error`.
 fn without_token(error: Error) -> Error {
     if error.side_effects() == SideEffects::None {
         return error;
     }
     let problem = error.to_problem();
     Error::Problem(Box::new(Problem {
-        detail: format!("the client got no token: {}", problem.detail),
+        detail: format!("the client could not get a token: {}", problem.detail),
         retryable: error.is_transient(),
         side_effects: SideEffects::None.as_str().to_owned(),
         ..problem
@@ -178,7 +182,8 @@ mod tests {
 
     use super::*;
 
-    /// A source of the tokens `t1`, `t2`, …, and the number of its calls. The call with the number `failing` fails.
+    /// Returns a token source that yields `t1`, `t2`, …, and a counter of its refreshes. Refresh number `failing`
+    /// fails.
     fn numbered(failing: u32) -> (TokenSource, Arc<AtomicU32>) {
         let calls = Arc::new(AtomicU32::new(0));
         let counter = Arc::clone(&calls);
@@ -190,7 +195,7 @@ mod tests {
         (source, calls)
     }
 
-    /// Concurrent calls share one refresh, also if it fails. The failure is temporary and has no side effects.
+    /// Concurrent calls share one refresh, also if it fails. The failure is transient and has no side effects.
     #[tokio::test]
     async fn failures_are_shared() {
         let (source, calls) = numbered(1);
@@ -204,7 +209,7 @@ mod tests {
         assert!(!format!("{token:?} {source:?}").contains("t2"));
     }
 
-    /// A late refusal of an old token does not discard its successor.
+    /// A late rejection of an old token does not discard the token that replaced it.
     #[tokio::test]
     async fn late_refusals() {
         let (source, _) = numbered(0);
@@ -216,7 +221,7 @@ mod tests {
         }
     }
 
-    /// Calls do not wait for a refresh while the old token is valid, and its failure does not reach them.
+    /// While the old token is valid, requests neither wait for a refresh nor fail when the refresh fails.
     #[tokio::test]
     async fn refreshes_in_the_background() {
         let (source, calls) = numbered(2);

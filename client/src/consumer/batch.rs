@@ -11,9 +11,7 @@ use crate::record::Record;
 /// Records of one partition, in order. They come from one stored batch.
 #[derive(Debug, Clone)]
 pub struct ConsumedBatch {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: u32,
     /// The partition's high watermark at the time of the fetch.
     pub high_watermark: u64,
@@ -41,7 +39,7 @@ impl ConsumedBatch {
         for record in &records {
             let offset = record?.offset.get();
             if before.is_some_and(|before| before >= offset) {
-                return Err(BatchError::Header("offsets that do not rise"));
+                return Err(BatchError::Header("offsets that do not increase"));
             }
             before = Some(offset);
             count += usize::from(offsets.contains(&offset));
@@ -72,7 +70,7 @@ impl ConsumedBatch {
         self.records.iter().map_while(Result::ok).filter(|record| self.offsets.contains(&record.offset.get()))
     }
 
-    /// Copies of the records.
+    /// Returns owned copies of the batch's records.
     pub fn records(&self) -> Vec<Record> {
         self.iter().map(|record| Record::from_stored(self.partition, &record)).collect()
     }

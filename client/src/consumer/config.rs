@@ -12,42 +12,43 @@ pub enum Until {
     /// Never: the consumer waits for new records.
     #[default]
     Never,
-    /// At the partition's end when reading started.
+    /// Stops at the last stable offset that the partition had when reading started.
     Latest,
-    /// Before this offset.
+    /// Stops before this offset.
     Offset(u64),
-    /// Before the first record with this timestamp or a later one, in milliseconds since 1970. If there was none when
-    /// reading started, at the partition's end at that time.
+    /// Stops before the first record with this timestamp or a later one, in milliseconds since 1970. If there was no
+    /// such record when reading started, stops at the last stable offset that the partition had then.
     Timestamp(i64),
 }
 
-/// The configuration of a [`Consumer`](super::Consumer). Defaults are in brackets.
+/// The configuration of a [`Consumer`](super::Consumer). Defaults are in parentheses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerConfig {
     /// Where reading starts in each partition ([`StartPosition::Earliest`]).
     pub from: StartPosition,
     /// Where reading ends in each partition ([`Until::Never`]).
     pub until: Until,
-    /// What happens if an offset does not exist any more, or not yet ([`OffsetReset::Error`]).
+    /// What to do if an offset is out of range ([`OffsetReset::Error`]).
     pub reset: OffsetReset,
-    /// Bytes that are fetched ahead for all partitions together, as compressed (16 MiB). Each partition has an equal
-    /// share. A batch that is larger than the share is fetched alone. When partitions are added, responses of the
-    /// earlier, larger shares can exceed the limit for a short time.
+    /// The limit on prefetched data for all partitions together, in compressed bytes (16 MiB). It is divided equally
+    /// among the partitions. A batch that exceeds its partition's portion is fetched on its own. When partitions are
+    /// added, the limit can be exceeded briefly, because earlier requests used larger portions.
     pub prefetch_bytes: usize,
     /// How long a request waits in the server for new records (10 s).
     pub max_wait: Duration,
-    /// The time limit of a request, without that wait (30 s).
+    /// The request timeout, not counting `max_wait` (30 s).
     pub request_timeout: Duration,
-    /// The pause before the first retry (100 ms). It doubles with each further retry …
+    /// The delay before the first retry (100 ms). It doubles with each further retry.
     pub retry_backoff: Duration,
-    /// … up to this (1 s). All pauses vary by up to a fifth.
+    /// The maximum delay between retries (1 s). Every delay varies randomly by up to 20%.
     pub retry_backoff_max: Duration,
-    /// The interval of polls for new partitions, if a topic is read completely (30 s).
+    /// How often to check for new partitions when reading a whole topic (30 s).
     pub metadata_max_age: Duration,
-    /// How long requests are repeated after temporary errors (`None`: without end).
+    /// How long to keep retrying after transient errors (`None`, which means forever).
     pub retry_timeout: Option<Duration>,
-    /// Reads the existing records, one partition after the other, without waiting for new ones (false). A partition
-    /// without an end is read up to its end at the start. Only the next few partitions are fetched ahead.
+    /// Whether to read only the existing records, one partition after another (default: `false`). A partition with no
+    /// configured end is read up to the last stable offset that it had when reading started. At most four partitions
+    /// are fetched at a time.
     pub snapshot: bool,
 }
 
@@ -72,9 +73,9 @@ impl Default for ConsumerConfig {
 /// The partitions of a topic that are read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Selection {
-    /// All partitions, including those that are added later.
+    /// Whether to read all of the topic's partitions, including any that are added later.
     pub(super) is_whole: bool,
-    /// Single partitions with their ranges.
+    /// The individually selected partitions, each with the positions at which reading starts and ends.
     pub(super) named: BTreeMap<u32, Span>,
 }
 
@@ -136,13 +137,13 @@ impl ConsumerBuilder {
         self.add(topic, partition, Span::default())
     }
 
-    /// Reads one partition from its own start.
+    /// Reads one partition, starting at `from` instead of the configured start.
     #[must_use]
     pub fn partition_from(self, topic: &str, partition: u32, from: StartPosition) -> Self {
         self.add(topic, partition, Span { from: Some(from), until: None })
     }
 
-    /// Reads one partition from its own start to its own end.
+    /// Reads one partition between `from` and `until` instead of the configured range.
     #[must_use]
     pub fn partition_between(self, topic: &str, partition: u32, from: StartPosition, until: Until) -> Self {
         self.add(topic, partition, Span { from: Some(from), until: Some(until) })

@@ -10,13 +10,15 @@ use super::config::ConsumerConfig;
 use crate::client::Client;
 use crate::error::Error;
 
-/// Responses that a partition may have buffered: one is read while the next one arrives.
+/// The maximum number of buffered fetch responses per partition. With two, one can be read while the next arrives.
 pub(super) const RESPONSES_MAX: usize = 2;
 /// The largest `max_bytes` of a request.
 const FETCH_BYTES_MAX: usize = 8 << 20;
-/// Concurrent requests of all partitions. With more partitions than this, no request waits in the server for records.
+/// The maximum number of concurrent fetch requests for all partitions together. A consumer with more partitions than
+/// this cannot long-poll each one, so it polls their end offsets to find new records.
 pub(super) const REQUESTS_MAX: usize = 256;
-/// Partitions that a snapshot fetches at a time: the current one and those behind it.
+/// How many partitions are fetched at once when the consumer reads partitions one after another
+/// (`ConsumerConfig::snapshot`). This includes the current partition.
 pub(super) const SNAPSHOT_WINDOW: usize = 4;
 /// The longest `max_wait_ms` of a request.
 const MAX_WAIT: Duration = Duration::from_secs(55);
@@ -29,7 +31,7 @@ pub(super) struct FetcherContext {
     pub(super) partitions: AtomicUsize,
     pub(super) requests: Semaphore,
     pub(super) counts: Counts,
-    /// The last error after which a request was repeated.
+    /// The most recent error that caused a retry.
     pub(super) last_retry: Mutex<Option<String>>,
 }
 
@@ -63,7 +65,8 @@ impl FetcherContext {
         if self.config.snapshot || self.is_crowded() { Duration::ZERO } else { self.config.max_wait.min(MAX_WAIT) }
     }
 
-    /// Whether there are more partitions than requests.
+    /// Whether the consumer reads more than 256 partitions (`REQUESTS_MAX`), which is too many to keep a long-poll
+    /// request open for each.
     pub(super) fn is_crowded(&self) -> bool {
         !self.config.snapshot && self.partitions.load(Ordering::Relaxed) > REQUESTS_MAX
     }

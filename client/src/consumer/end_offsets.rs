@@ -1,4 +1,5 @@
-//! Polls whole topics: for new partitions, and for the ends of partitions if there are more partitions than requests.
+//! Polls topic descriptions to discover new partitions. A consumer with more than 256 partitions cannot long-poll each
+//! one, so it also polls their end offsets to find out which have new records.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,24 +14,26 @@ use crate::admin::description::TopicDescription;
 use crate::transport::backoff::backoff;
 use crate::transport::routing::TopicRoute;
 
-/// The shortest pause between two polls.
+/// The minimum pause between two polls of the partitions' end offsets.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The pause is at least this many times as long as the poll took.
+/// The pause after a poll of the end offsets is at least the poll's duration multiplied by this factor.
 const PAUSE_FACTOR: u32 = 4;
 
-/// The end of a partition, as far as it is known.
+/// A partition's end offset, according to the most recent poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EndOffset {
-    /// There was no poll yet.
+    /// The end offset has not been polled yet.
     NotPolled,
-    /// The offset behind the last record at the last poll.
+    /// The offset after the last record at the last poll.
     End(u64),
-    /// The poll could not tell. Fetchers have to ask.
+    /// The last poll did not return this partition's end offset, so only a fetch can show whether there are new
+    /// records.
     Unknown,
 }
 
 impl EndOffset {
-    /// Whether a fetch from `position` may return records or an error.
+    /// Whether to send a fetch from `position`. True if the polled end offset differs from `position`, or if the last
+    /// poll did not return this partition's end offset.
     pub(super) fn may_have_more(self, position: u64) -> bool {
         match self {
             Self::NotPolled => false,
@@ -40,14 +43,14 @@ impl EndOffset {
     }
 }
 
-/// The polled ends, by topic and partition.
+/// The most recently polled end offsets, by topic and partition.
 #[derive(Debug, Default)]
 pub(super) struct EndOffsets(Mutex<HashMap<Arc<str>, ByPartition>>);
 
 type ByPartition = HashMap<u32, watch::Sender<EndOffset>>;
 
 impl EndOffsets {
-    /// Adds a partition to the polls.
+    /// Starts polling a partition's end offset, and returns a receiver for its updates.
     pub(super) fn watch(&self, topic: &Arc<str>, partition: u32) -> watch::Receiver<EndOffset> {
         let (sender, receiver) = watch::channel(EndOffset::NotPolled);
         self.0.lock().entry(Arc::clone(topic)).or_default().insert(partition, sender);
@@ -58,7 +61,7 @@ impl EndOffsets {
         self.0.lock().keys().cloned().collect()
     }
 
-    /// Wakes the fetchers of partitions whose end has changed, or all of the topic's without a description.
+    /// Wakes the fetchers whose end offset has changed. If `described` is `None`, wakes all the topic's fetchers.
     fn set(&self, topic: &Arc<str>, described: Option<&TopicDescription>) {
         let ends: HashMap<u32, Option<u64>> = described
             .iter()
@@ -73,7 +76,7 @@ impl EndOffsets {
     }
 }
 
-/// Polls the ends of all partitions, with one request for each topic.
+/// Polls the end offsets of all watched partitions, with one request for each topic.
 pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: Arc<EndOffsets>) {
     let mut failures = 0;
     loop {
@@ -103,7 +106,7 @@ pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: 
     }
 }
 
-/// Polls the number of partitions of each topic, and sends the new route if there are more.
+/// Polls each topic's partition count, and sends the consumer the topic's new metadata when the count grows.
 pub(super) async fn poll_partitions(
     context: Arc<FetcherContext>,
     mut routes: Vec<Arc<TopicRoute>>,

@@ -1,4 +1,4 @@
-//! Fetches one partition: finds the first offset, fetches ahead while the buffer has space, and retries after temporary
+//! Fetches one partition: finds the first offset, fetches ahead while the buffer has space, and retries after transient
 //! errors.
 //!
 //! ```text
@@ -8,10 +8,10 @@
 //!   end reached? ──yes──> Finished      buffer space? ──> fetch from the position ──> Chunk ──> advance the position
 //! ```
 //!
-//! If there are more partitions than requests, a fetcher at the end of its partition waits until [`super::end_offsets`]
-//! sees new records.
+//! If there are too many partitions to long-poll each one, a fetcher at the end of its partition waits until
+//! [`super::end_offsets`] sees new records.
 //!
-//! The position moves only after a complete response. A lost response therefore loses and repeats no records.
+//! The position moves only after a complete response. A lost response therefore neither skips nor duplicates records.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,24 +32,25 @@ use crate::fetch::{
 use crate::transport::backoff::backoff;
 use crate::transport::call::Call;
 
-/// The shortest time between two requests without records.
+/// The minimum interval between fetches that return no records.
 const EMPTY_FETCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The consumer's instructions to a fetcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FetcherCommand {
-    /// Increases with each seek.
+    /// A counter that increases with each seek, so that responses fetched before the seek can be discarded.
     pub(super) generation: u64,
-    /// Where this generation starts.
+    /// The position at which to start fetching: the initial position, or the target of the last seek.
     pub(super) from: StartPosition,
     pub(super) is_paused: bool,
-    /// The last response could not be read. Nothing is fetched until the next seek.
+    /// Whether fetching is stopped until the next seek, for example because the last response could not be decoded.
     pub(super) is_stopped: bool,
 }
 
-/// A message from a fetcher to its consumer.
+/// A message from a partition's fetcher task to its consumer.
 ///
-/// The queue is bounded: a fetcher has at most [`RESPONSES_MAX`] chunks in it, and one other message for each command.
+/// The channel cannot grow without limit, because each fetcher has at most [`RESPONSES_MAX`] fetch responses in it,
+/// plus one other message for each command from the consumer.
 #[derive(Debug)]
 pub(super) struct FetcherEvent {
     pub(super) reader: usize,
@@ -59,13 +60,13 @@ pub(super) struct FetcherEvent {
 
 #[derive(Debug)]
 pub(super) enum EventKind {
-    /// The fetcher knows its first offset, and the offset before which it ends.
+    /// The fetcher has resolved the offsets at which reading starts and ends.
     Started {
         position: u64,
         end: u64,
     },
     Fetched(Chunk),
-    /// The fetcher has reached its end.
+    /// The fetcher has reached the offset at which it was configured to stop.
     Finished {
         position: u64,
     },
@@ -73,11 +74,11 @@ pub(super) enum EventKind {
     Failed(Error),
 }
 
-/// One response. Its bytes are counted until it is dropped.
+/// One fetch response. Its bytes count towards the prefetch buffer until it is dropped.
 #[derive(Debug)]
 pub(super) struct Chunk {
     pub(super) batches: StoredBatches,
-    /// The offset of the first record that was not returned yet.
+    /// The offset of the first record that the application has not received yet.
     pub(super) position: u64,
     /// The offset at which the next response starts.
     pub(super) next_offset: u64,
@@ -85,7 +86,7 @@ pub(super) struct Chunk {
     _buffer: BufferSpace,
 }
 
-/// The space of one response in the buffer.
+/// The space reserved for one response in the prefetch buffer.
 #[derive(Debug)]
 struct BufferSpace {
     context: Arc<FetcherContext>,
@@ -99,7 +100,7 @@ impl Drop for BufferSpace {
     }
 }
 
-/// The partition that a fetcher reads, and its end.
+/// The partition that a fetcher reads, and where it must stop reading.
 #[derive(Debug)]
 pub(super) struct Assignment {
     pub(super) reader: usize,
@@ -116,7 +117,8 @@ pub(super) struct Fetcher {
     topic: Arc<str>,
     partition: u32,
     events: mpsc::UnboundedSender<FetcherEvent>,
-    /// Responses that may still be buffered.
+    /// Limits prefetching. The semaphore has one permit for each further fetch response that may be buffered for this
+    /// partition.
     space: Arc<Semaphore>,
     generation: u64,
     state: State,
@@ -125,7 +127,8 @@ pub(super) struct Fetcher {
     end: Option<u64>,
     failures: u32,
     failing_since: Option<Instant>,
-    /// The partition's end, if there are more partitions than requests.
+    /// The partition's periodically polled end offset. A consumer with more than 256 partitions uses it to detect new
+    /// records, instead of long-polling each partition.
     end_offset: watch::Receiver<EndOffset>,
 }
 
@@ -133,9 +136,9 @@ pub(super) struct Fetcher {
 enum State {
     /// The first offset is not known yet.
     Starting(StartPosition),
-    /// The next offset.
+    /// Fetching continues at this offset.
     Reading(u64),
-    /// The consumer knows of the end or the error.
+    /// The fetcher has reached its end or failed, and has told the consumer.
     Stopped,
 }
 
@@ -258,10 +261,10 @@ impl Fetcher {
 
     async fn offsets(&self, query: Option<OffsetQuery>) -> Result<Offsets, Error> {
         let call = offsets_call(&self.topic, self.partition, query);
-        self.request(call, Duration::ZERO, |answer| Offsets::read(&answer)).await
+        self.request(call, Duration::ZERO, |response| Offsets::read(&response)).await
     }
 
-    /// Finds the first offset, and the first time the end.
+    /// Resolves the start offset. On the first call, also resolves the offset at which reading ends.
     async fn start(&mut self, from: StartPosition) -> Result<(), Error> {
         let context = Arc::clone(&self.context);
         let _request = context.requests.acquire().await;
@@ -289,7 +292,7 @@ impl Fetcher {
             }
             StartPosition::Tail(records) => {
                 let call = tail_call(&self.topic, self.partition, records);
-                self.request(call, Duration::ZERO, |answer| read_tail(&answer)).await?.start
+                self.request(call, Duration::ZERO, |response| read_tail(&response)).await?.start
             }
         };
         self.state = State::Reading(position);
@@ -304,7 +307,8 @@ impl Fetcher {
             return Ok(()); // The consumer was dropped.
         }
         let request = context.requests.acquire().await;
-        // All offsets below such an end exist. If only markers are left of them, the server would wait for a record.
+        // With these ends, every offset to read already exists, so do not long-poll. If only transaction markers
+        // remained, the server would wait for a new record.
         let is_end_written = matches!(self.until, Until::Latest | Until::Timestamp(_));
         let max_wait = if is_end_written { Duration::ZERO } else { context.max_wait() };
         let fetch = Fetch {
@@ -313,10 +317,10 @@ impl Fetcher {
             ..Fetch::from_offset(position)
         };
         let start = Instant::now();
-        let read = |answer| FetchedBatches::read(&answer, Some(position));
+        let read = |response| FetchedBatches::read(&response, Some(position));
         let fetched = self.request(batches_call(&self.topic, self.partition, &fetch), max_wait, read).await?;
         drop(request);
-        // A response may continue behind the end.
+        // The response may extend past the offset at which reading ends.
         self.state = State::Reading(fetched.next_offset.min(self.end.unwrap_or(u64::MAX)));
         let bytes = fetched.bytes.len();
         if fetched.next_offset == position {
@@ -324,7 +328,7 @@ impl Fetcher {
                 let end = fetched.last_stable_offset.unwrap_or(fetched.high_watermark);
                 return self.finish_snapshot(position, if fetched.is_end_unknown { position } else { end }).await;
             }
-            // A server that is stopping answers at once although no record has arrived.
+            // A server that is stopping responds at once although no record has arrived.
             if start.elapsed() < EMPTY_FETCH_INTERVAL {
                 tokio::time::sleep(EMPTY_FETCH_INTERVAL).await;
             }
@@ -345,7 +349,9 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Ends a snapshot after an empty response. It is an error if the partition goes on.
+    /// Handles an empty fetch response for a consumer that reads only existing records (`ConsumerConfig::snapshot`).
+    /// Stops reading the partition if the leader confirms that `position` has reached the last stable offset. Fails if
+    /// the response's own end offset, `end`, is beyond `position`, because the response should then have had records.
     async fn finish_snapshot(&mut self, position: u64, end: u64) -> Result<(), Error> {
         if end > position {
             let reason =
@@ -353,7 +359,8 @@ impl Fetcher {
             return Err(Error::BadResponse { call: "a fetch of batches".to_owned(), reason });
         }
 
-        // The high watermark of a new leader can be below the end. That leader refuses this query.
+        // A new leader's high watermark can lag behind the true end. Such a leader rejects this query, so the snapshot
+        // cannot end early.
         let context = Arc::clone(&self.context);
         let _request = context.requests.acquire().await;
         if self.offsets(Some(OffsetQuery::Latest)).await?.last_stable_offset > position {

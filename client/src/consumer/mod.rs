@@ -1,5 +1,5 @@
-//! The consumer: reads partitions in order, starting anywhere, and fetches ahead. The server does not store its
-//! position.
+//! A consumer that reads partitions in order from any position, with prefetching and without a consumer group. The
+//! server does not store its position.
 //!
 //! ```no_run
 //! # use tidegate_client::{Client, Until};
@@ -17,12 +17,10 @@
 //! # Guarantees
 //!
 //! - Within a partition, each record is returned once and in order. There is no order between partitions.
-//! - Memory is bounded: at most `prefetch_bytes` are fetched and not yet returned, compressed as they arrived. A batch
-//!   that is larger than its partition's share is fetched alone. One batch at a time is decompressed, to 32 MiB at
-//!   most.
-//! - After a temporary error the request is repeated
-//!   ([`ConsumerMetrics::retries`]). Any other error is returned once by [`Consumer::next`], after the records before
-//!   it, and stops its partition until a [`Consumer::seek`].
+//! - Memory is bounded: at most `prefetch_bytes` of compressed data are buffered. A batch that is larger than its
+//!   partition's portion of that limit is fetched on its own. One batch at a time is decompressed, to 32 MiB at most.
+//! - After a transient error the request is retried ([`ConsumerMetrics::retries`]). Any other error is returned once by
+//!   [`Consumer::next`], after the records before it, and stops its partition until a [`Consumer::seek`].
 //! - No record is skipped. An incomplete or damaged response is [`Error::BadResponse`], and none of its records is
 //!   returned.
 //! - Dropping the consumer cancels its requests.
@@ -68,56 +66,55 @@ use crate::fetch::StartPosition;
 use crate::transport::backoff::deadline;
 use crate::transport::routing::TopicRoute;
 
-/// The error that stopped a partition.
+/// The error that made the consumer stop reading a partition.
 #[derive(Debug, thiserror::Error)]
 #[error("partition {partition} of topic '{topic}': {error}")]
 pub struct ConsumerError {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: u32,
-    /// The error.
     pub error: Error,
 }
 
-/// Counters since the start, and current values.
+/// A snapshot of a consumer's metrics. Counters count from the consumer's creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConsumerMetrics {
-    /// Partitions that are read.
+    /// The number of partitions that the consumer reads.
     pub partitions: usize,
-    /// Returned records.
+    /// The number of records returned to the application.
     pub records: u64,
-    /// Returned batches.
+    /// The number of batches returned to the application.
     pub batches: u64,
-    /// Fetched bytes, as compressed.
+    /// Bytes fetched, before decompression.
     pub bytes: u64,
-    /// Sent requests.
+    /// The number of requests sent.
     pub requests: u64,
-    /// Requests that failed and were repeated.
+    /// Requests that failed and were retried.
     pub retries: u64,
-    /// How often an offset did not exist and [`ConsumerConfig::reset`] chose another one.
+    /// How often a fetch offset was out of range and was reset according to [`ConsumerConfig::reset`].
     pub resets: u64,
-    /// Fetched bytes that were not returned yet.
+    /// The number of prefetched bytes that the application has not received yet.
     pub buffered_bytes: usize,
 }
 
-/// Reads records. [`Client::consumer`] returns a builder for it.
+/// Reads records from selected partitions, without a consumer group. [`Client::consumer`] returns a builder for it.
 #[derive(Debug)]
 pub struct Consumer {
     context: Arc<FetcherContext>,
     readers: Vec<Reader>,
-    /// Indexes in `readers`, by topic and partition.
+    /// Maps a topic and partition to the index of its reader in `readers`.
     ids: HashMap<Arc<str>, BTreeMap<u32, usize>>,
     events: mpsc::UnboundedReceiver<FetcherEvent>,
     event_sender: mpsc::UnboundedSender<FetcherEvent>,
-    /// Routes of topics that have new partitions.
+    /// Receives a topic's new metadata when partitions are added to the topic.
     routes: mpsc::Receiver<Arc<TopicRoute>>,
-    /// Readers with buffered responses, in the order of their arrival.
+    /// The indexes of the partition readers that have buffered fetch responses, in the order in which the responses
+    /// arrived.
     ready: VecDeque<usize>,
-    /// The reader that a snapshot returns records of.
+    /// The index of the current partition's reader, if partitions are read one after another
+    /// (`ConsumerConfig::snapshot`).
     current: usize,
     end_offsets: Arc<EndOffsets>,
-    /// Fetchers and polls. They end with the consumer.
+    /// The fetcher and polling tasks. They stop when the consumer is dropped.
     tasks: JoinSet<()>,
     records: u64,
     batches: u64,
@@ -149,7 +146,7 @@ impl Consumer {
             let count = route.partitions();
             if let Some(missing) = selection.named.keys().find(|partition| **partition >= count) {
                 return Err(Error::Input(format!(
-                    "topic '{topic}' has {count} partitions, and no partition {missing}"
+                    "topic '{topic}' has {count} partitions, so there is no partition {missing}"
                 )));
             }
             let selected = (0..count).filter(|partition| selection.is_whole || selection.named.contains_key(partition));
@@ -160,7 +157,7 @@ impl Consumer {
                 whole.push(route);
             }
         }
-        // The first requests depend on the number of partitions.
+        // Set the partition count first, because it determines the size of the first requests.
         consumer.context.partitions.store(partitions.len(), Ordering::Relaxed);
         for (topic, partition, span) in partitions {
             consumer.add(&topic, partition, span);
@@ -173,7 +170,7 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Returns a topic's current route. Requests are repeated until the deadline.
+    /// Fetches a topic's current partitions and leaders, retrying until `deadline`.
     async fn route(&self, topic: &str, deadline: Instant) -> Result<Arc<TopicRoute>, Error> {
         loop {
             // The topic may have more partitions than the known route.
@@ -215,7 +212,7 @@ impl Consumer {
         }
     }
 
-    /// Waits until every partition has its first offset. Records that are written from then on are read.
+    /// Waits until every partition's start offset is resolved, so that no record written after this call is missed.
     async fn wait_for_start(&mut self, deadline: Instant) -> Result<(), Error> {
         let started = if self.context.config.snapshot { SNAPSHOT_WINDOW } else { self.readers.len() };
         while self.readers.iter().take(started).any(|reader| !reader.is_started()) {
@@ -240,7 +237,7 @@ impl Consumer {
     ///
     /// # Errors
     /// [`ConsumerError`], once for each partition that stops: its offset does not exist ([`ConsumerConfig::reset`]),
-    /// its topic was deleted, the response is damaged, or the server refuses the request. The next call continues with
+    /// its topic was deleted, the response is damaged, or the server rejects the request. The next call continues with
     /// the other partitions.
     pub async fn next(&mut self) -> Result<Option<ConsumedBatch>, ConsumerError> {
         loop {
@@ -272,8 +269,8 @@ impl Consumer {
         }
     }
 
-    /// Moves a snapshot on to the next partition if the current one is finished, and starts to fetch another. Returns
-    /// whether it moved.
+    /// If partitions are read one after another (`ConsumerConfig::snapshot`) and the current one is finished, advances
+    /// to the next and starts prefetching one more. Returns whether it advanced.
     fn next_partition(&mut self) -> bool {
         let before = self.current;
         while self.context.config.snapshot && self.readers.get(self.current).is_some_and(Reader::is_over) {
@@ -285,7 +282,7 @@ impl Consumer {
         self.current != before
     }
 
-    /// The reader whose records are returned next.
+    /// Returns the index of the partition reader whose buffered records the application receives next.
     fn first_ready(&self) -> Option<usize> {
         if self.context.config.snapshot {
             Some(self.current).filter(|id| self.readers.get(*id).is_some_and(|r| r.buffered() > 0))
@@ -336,13 +333,12 @@ impl Consumer {
         id.ok_or_else(|| Error::Input(format!("partition {partition} of topic '{topic}' is not read by this consumer")))
     }
 
-    /// The last error after which a request was repeated. [`ConsumerMetrics::retries`] shows whether there was a new
-    /// one.
+    /// The most recent error that caused a retry. Watch [`ConsumerMetrics::retries`] to tell whether the error is new.
     pub fn last_retry(&self) -> Option<String> {
         self.context.last_retry.lock().clone()
     }
 
-    /// Returns counters and current values.
+    /// Returns a snapshot of the consumer's metrics.
     pub fn metrics(&self) -> ConsumerMetrics {
         let counts = &self.context.counts;
         ConsumerMetrics {
@@ -362,17 +358,17 @@ impl Consumer {
         self.readers.iter().map(|reader| (reader.topic.as_ref(), reader.partition))
     }
 
-    /// The offset behind the last returned record, where another consumer could continue.
-    /// `None` if the partition is not read, or if its first offset is not known yet (for a moment after a
-    /// [`Consumer::seek`], and for new partitions).
+    /// The offset after the last returned record, where another consumer could continue. `None` if this consumer does
+    /// not read the partition, or if its first offset is not known yet (for a moment after a [`Consumer::seek`], and
+    /// for new partitions).
     pub fn position(&self, topic: &str, partition: u32) -> Option<u64> {
         self.reader(topic, partition).ok().and_then(|id| self.readers[id].position())
     }
 
-    /// Continues a partition at another offset. This also restarts a partition that has stopped.
+    /// Moves a partition's position to `to`. This also restarts a partition that has stopped.
     ///
     /// # Errors
-    /// [`Error::Input`] if the partition is not read.
+    /// [`Error::Input`] if this consumer does not read the partition.
     pub fn seek(&mut self, topic: &str, partition: u32, to: StartPosition) -> Result<(), Error> {
         let id = self.reader(topic, partition)?;
         self.readers[id].seek(to);
@@ -383,7 +379,7 @@ impl Consumer {
     /// Stops a partition: none of its records is fetched or returned until a [`Consumer::seek`].
     ///
     /// # Errors
-    /// [`Error::Input`] if the partition is not read.
+    /// [`Error::Input`] if this consumer does not read the partition.
     pub fn finish(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let id = self.reader(topic, partition)?;
         self.readers[id].stop_fetching();
@@ -391,10 +387,10 @@ impl Consumer {
         Ok(())
     }
 
-    /// Pauses a partition: none of its records is returned until [`Consumer::resume`]. Buffered responses stay.
+    /// Pauses a partition: none of its records is returned until [`Consumer::resume`]. Buffered responses are kept.
     ///
     /// # Errors
-    /// [`Error::Input`] if the partition is not read.
+    /// [`Error::Input`] if this consumer does not read the partition.
     pub fn pause(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let id = self.reader(topic, partition)?;
         self.readers[id].pause(true);
@@ -402,10 +398,10 @@ impl Consumer {
         Ok(())
     }
 
-    /// Continues a paused partition.
+    /// Resumes a paused partition.
     ///
     /// # Errors
-    /// [`Error::Input`] if the partition is not read.
+    /// [`Error::Input`] if this consumer does not read the partition.
     pub fn resume(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let id = self.reader(topic, partition)?;
         self.readers[id].pause(false);
@@ -416,14 +412,16 @@ impl Consumer {
 }
 
 impl ConsumerBuilder {
-    /// Starts the consumer. Its tasks run on the current runtime and end with it.
+    /// Starts the consumer. Its tasks run on the current runtime and stop when the consumer is dropped.
     ///
     /// # Errors
-    /// [`Error::Input`] if no topic is selected or a partition does not exist; a problem `topic-not-found`; other
-    /// errors after `request_timeout`.
+    /// [`Error::Input`] if no topic is selected or a partition does not exist; `topic-not-found`; other errors after
+    /// `request_timeout`.
     pub async fn build(self) -> Result<Consumer, Error> {
         if self.topics.is_empty() {
-            return Err(Error::Input("a consumer needs a topic".to_owned()));
+            return Err(Error::Input(
+                "a consumer needs a topic; call `topic` or `partition` on its builder".to_owned(),
+            ));
         }
         if self.config.prefetch_bytes == 0
             || self.config.request_timeout.is_zero()

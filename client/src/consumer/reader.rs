@@ -18,9 +18,9 @@ pub(super) struct Reader {
     commands: watch::Sender<FetcherCommand>,
     position: Option<u64>,
     end: u64,
-    /// Responses, and an error behind them, in the order of their arrival.
+    /// The partition's prefetched responses in order of arrival, possibly followed by the error that stopped fetching.
     buffer: VecDeque<Buffered>,
-    /// The fetcher has reached its end or an error.
+    /// Whether the partition's fetcher has stopped, either at its configured end offset or after an error.
     is_over: bool,
 }
 
@@ -43,7 +43,7 @@ impl Reader {
         self.position
     }
 
-    /// Whether the first offset is known, or cannot be found.
+    /// Whether the lookup of the start offset has finished, successfully or not.
     pub(super) fn is_started(&self) -> bool {
         self.position.is_some() || self.is_over || !self.buffer.is_empty()
     }
@@ -53,7 +53,7 @@ impl Reader {
         self.is_over && self.buffer.is_empty()
     }
 
-    /// The number of buffered responses, and an error behind them.
+    /// The number of buffered responses. A buffered error counts as one.
     pub(super) fn buffered(&self) -> usize {
         self.buffer.len()
     }
@@ -73,13 +73,15 @@ impl Reader {
         self.is_over = true;
     }
 
-    /// Buffers a response. Returns whether it can be returned now.
+    /// Buffers a fetch response. Returns `false` if the partition is paused, so that the application must not receive
+    /// the records yet.
     pub(super) fn push(&mut self, chunk: Chunk) -> bool {
         self.buffer.push_back(Buffered::Chunk(chunk));
         !self.commands.borrow().is_paused
     }
 
-    /// Buffers an error behind the responses before it. Returns whether it can be returned now.
+    /// Buffers an error after the fetch responses already received. Returns `false` if the partition is paused, so that
+    /// the application must not receive the error yet.
     pub(super) fn fail(&mut self, error: Error) -> bool {
         self.buffer.push_back(Buffered::Failure(error));
         !self.commands.borrow().is_paused
@@ -116,8 +118,8 @@ impl Reader {
         self.commands.send_if_modified(|command| std::mem::replace(&mut command.is_paused, is_paused) != is_paused);
     }
 
-    /// Returns the next batch of the first buffered response. `None` if it has no more batches; it is then removed. A
-    /// buffered error is returned once.
+    /// Returns the next batch of the oldest buffered fetch response. If that response is exhausted, removes it and
+    /// returns `None`. A buffered error is returned once.
     pub(super) fn next_batch(&mut self) -> Result<Option<ConsumedBatch>, Error> {
         if let Some(error) = self.take_failure() {
             return Err(error);

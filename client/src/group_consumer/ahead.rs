@@ -1,7 +1,9 @@
-//! Fetches the next records while the member decodes those of a poll, and the program processes them.
+//! Prefetches a group member's next records while the current ones are being decoded and processed.
 //!
-//! That poll commits nothing. The program gets its records only after a heartbeat has committed the earlier ones and
-//! has found the member unchanged. In all other cases they are dropped, and an ordinary poll follows.
+//! The prefetching poll commits nothing. When the application polls again, the member sends a group heartbeat, which
+//! also commits the previous records unless commits are manual. If the response shows that the member's state is
+//! unchanged, the application receives the prefetched records. If not, they are discarded, and the member sends an
+//! ordinary poll.
 
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -9,18 +11,18 @@ use tokio::task::JoinHandle;
 use crate::client::Client;
 use crate::transport::call::{Call, HttpResponse};
 
-/// A smaller answer has probably reached the end of its partitions.
-pub(super) const ANSWER_BYTES_MIN: usize = 32 << 10;
+/// The minimum response size that triggers a prefetch. After a smaller response, the member has probably caught up.
+pub(super) const RESPONSE_BYTES_MIN: usize = 32 << 10;
 
-/// A poll that is under way, or has its answer.
+/// A poll request that was sent early to prefetch the next records. It may be in flight or completed.
 #[derive(Debug)]
 pub(super) struct PollAhead {
-    /// The fields that select its records.
+    /// The request fields that determine which records the poll returns.
     pub(super) request: Value,
     pub(super) call: BackgroundCall,
 }
 
-/// A call that a task sends once. Dropping it ends the task.
+/// A request that a background task sends once, without retries. Dropping this value cancels the task.
 #[derive(Debug)]
 pub(super) struct BackgroundCall(JoinHandle<Option<HttpResponse>>);
 
@@ -30,7 +32,7 @@ impl BackgroundCall {
         Self(tokio::spawn(async move { client.send(&call).await.ok() }))
     }
 
-    /// `None` after any error.
+    /// Waits for the response. Returns `None` on any error.
     pub(super) async fn answer(mut self) -> Option<HttpResponse> {
         (&mut self.0).await.ok()?
     }

@@ -1,4 +1,4 @@
-//! Reads the answer to a poll that has stored batches in place of records as JSON.
+//! Parses poll responses that carry binary record batches instead of JSON records.
 
 use std::sync::Arc;
 
@@ -12,21 +12,22 @@ use crate::record::Record;
 use crate::transport::call::HttpResponse;
 
 pub(super) const MEDIA_TYPE: &str = "application/vnd.tidegate.polled-batches";
-/// The most bytes that the batches of one poll may have when they are decompressed.
+/// The maximum decompressed size of all batches in one poll response.
 const DECOMPRESSED_BYTES_MAX: usize = 8 << 20;
 
-pub(super) fn are_in(answer: &HttpResponse) -> bool {
-    answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == MEDIA_TYPE)
+pub(super) fn are_in(response: &HttpResponse) -> bool {
+    response.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == MEDIA_TYPE)
 }
 
-/// The answer without its records, and the bytes of its batches.
+/// Splits a response into its parsed metadata and the bytes of its batches.
 pub(super) fn split(body: &[u8]) -> Option<(Polled, &[u8])> {
     let (length, rest) = body.split_first_chunk()?;
     let (object, batches) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
     Some((serde_json::from_slice(object).ok()?, batches))
 }
 
-/// `None` if the answer is damaged, does not match its positions, or is too large.
+/// Decodes a poll response that carries binary record batches. Returns `None` if it is damaged or too large, or if the
+/// batches' offsets contradict the partition positions that it reports.
 pub(super) fn read(body: &Bytes) -> Option<Polled> {
     let (mut polled, mut rest) = split(body)?;
 

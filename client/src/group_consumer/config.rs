@@ -1,4 +1,4 @@
-//! The configuration of a member of a consumer group.
+//! The builder that configures a consumer group member.
 
 use std::time::Duration;
 
@@ -37,14 +37,14 @@ pub(super) struct GroupSubscription {
 }
 
 impl GroupConsumerBuilder {
-    /// Reads a topic. It need not exist yet.
+    /// Subscribes to a topic. The topic need not exist yet.
     #[must_use]
     pub fn topic(mut self, name: &str) -> Self {
         self.subscription.topics.push(name.to_owned());
         self
     }
 
-    /// Reads all topics whose whole name matches a regular expression, now and later.
+    /// Subscribes to all current and future topics whose whole name matches a regular expression.
     #[must_use]
     pub fn topics_matching(mut self, pattern: &str) -> Self {
         self.subscription.topic_regex = Some(pattern.to_owned());
@@ -58,23 +58,24 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Returns only records for which this CEL expression is true. The group passes the others.
+    /// Returns only records for which this CEL expression is true. The group skips the other records and commits past
+    /// them.
     #[must_use]
     pub fn filter(mut self, expression: Option<&str>) -> Self {
         self.filter = expression.map(str::to_owned);
         self
     }
 
-    /// Sets the name of the program, which descriptions of the group show.
+    /// Sets the application name that is shown when the group is described.
     #[must_use]
     pub fn client_id(mut self, name: &str) -> Self {
         name.clone_into(&mut self.subscription.client_id);
         self
     }
 
-    /// Sets a name that the client keeps when it starts again. After
-    /// [`leave_for_restart`](super::GroupConsumer::leave_for_restart) it then gets the partitions that it had. With
-    /// `takeover`, its first join also replaces an active member that has the name.
+    /// Makes this a static member, with an id that stays the same across restarts. After
+    /// [`leave_for_restart`](super::GroupConsumer::leave_for_restart), the restarted member gets its partitions back.
+    /// With `takeover`, the first join also replaces an active member that has the same id.
     #[must_use]
     pub fn instance_id(mut self, name: &str, takeover: bool) -> Self {
         self.subscription.instance_id = Some(name.to_owned());
@@ -82,31 +83,32 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how long the member may be silent before others get its partitions (45 s).
+    /// Sets how long the group waits to hear from the member before it reassigns its partitions (default: 45 s).
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.subscription.session_timeout_ms = u64::try_from(timeout.as_millis()).ok();
         self
     }
 
-    /// Sets how long the member may process the records of a poll (5 min). Then its heartbeats end, and others get its
-    /// partitions. For [`GroupRecords`](super::GroupRecords) it is the time for one record.
+    /// Sets how long the application may take to process one poll's records (default: 5 min). After that, heartbeats
+    /// stop and the partitions are reassigned. For [`GroupRecords`](super::GroupRecords), the limit applies to each
+    /// record.
     #[must_use]
     pub fn max_poll_interval(mut self, interval: Duration) -> Self {
         self.subscription.max_poll_interval_ms = u64::try_from(interval.as_millis()).ok();
         self
     }
 
-    /// Sends no heartbeats, for a program that blocks the only thread of its runtime. If the program dies while it has
-    /// records, others get its partitions only after [`GroupConsumerBuilder::max_poll_interval`].
+    /// Disables heartbeats, for applications that block their runtime's only thread. If the application dies while
+    /// processing records, its partitions are reassigned only after [`GroupConsumerBuilder::max_poll_interval`].
     #[must_use]
     pub const fn without_heartbeats(mut self) -> Self {
         self.sends_heartbeats = false;
         self
     }
 
-    /// Fetches the next records while the program processes a large poll. Offsets are committed at the same
-    /// points as without it. It has no effect with a filter, or without heartbeats.
+    /// Prefetches the next records while the application processes a poll response of at least 32 KiB. This does not
+    /// change when offsets are committed. It has no effect if a filter is set or the member's heartbeats are disabled.
     #[must_use]
     pub const fn fetch_ahead(mut self) -> Self {
         self.fetches_ahead = true;
@@ -121,7 +123,7 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how long calls are repeated after temporary errors (`None`: without end).
+    /// Sets how long to keep retrying after transient errors (default: `None`, which means forever).
     #[must_use]
     pub const fn retry_timeout(mut self, timeout: Option<Duration>) -> Self {
         self.retry_timeout = timeout;

@@ -1,4 +1,4 @@
-//! The task that keeps a member in its group between two polls.
+//! The background task that sends heartbeats to keep a member in its group between polls.
 
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use super::refusals::is_removed;
 use crate::client::Client;
 use crate::transport::call::Call;
 
-/// The member's times, as the group has confirmed them.
+/// The member's timeouts, as returned by the group coordinator.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timeouts {
     pub(super) session: Duration,
     pub(super) processing: Duration,
 }
 
-/// Sends heartbeats until it is dropped, the group has removed the member, or the program is stuck.
+/// The background task that sends a member's heartbeats between polls. It stops when this value is dropped, when the
+/// group removes the member, or when the application exceeds `max_poll_interval`.
 #[derive(Debug)]
 pub(super) struct Heartbeats {
     task: JoinHandle<()>,
@@ -43,12 +44,12 @@ impl Heartbeats {
         Self { task, progressed_at }
     }
 
-    /// The program has handled a record, so its time for processing begins anew.
+    /// Restarts the `max_poll_interval` timer, because the application has finished processing a record.
     pub(super) fn note_progress(&self) {
         self.progressed_at.send_replace(Instant::now());
     }
 
-    /// Whether other members have the partitions, or will get them.
+    /// Whether heartbeats have stopped, which means that the member's partitions have been or will be reassigned.
     pub(super) fn have_ended(&self) -> bool {
         self.task.is_finished()
     }

@@ -1,4 +1,4 @@
-//! Callbacks for changes of a member's partitions.
+//! Rebalance callbacks, which tell the application when a member gains or loses partitions.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::error::Error;
 /// Callbacks of [`GroupConsumer::poll_with`]. If one fails or is cancelled, the next poll calls it again.
 #[expect(async_fn_in_trait, reason = "listeners are concrete types, so callers know whether their futures are `Send`")]
 pub trait RebalanceListener {
-    /// The member gives up partitions. Their offsets can still be committed: no other member gets them before this
-    /// returns.
+    /// Called when partitions are revoked. Their offsets can still be committed, because no other member gets the
+    /// partitions until this callback returns.
     async fn revoked(
         &mut self,
         _consumer: &mut GroupConsumer,
@@ -20,12 +20,13 @@ pub trait RebalanceListener {
         Ok(())
     }
 
-    /// The group has removed the member. Others may already read these partitions.
+    /// Called when the group has removed the member. Other members may already be reading these partitions.
     async fn lost(&mut self, _partitions: &[GroupTopicPartition]) -> Result<(), Error> {
         Ok(())
     }
 
-    /// The member has got partitions, and no record of them yet. It can seek or pause them.
+    /// Called when partitions are assigned, before any of their records are returned. The callback can seek or pause
+    /// them.
     async fn assigned(
         &mut self,
         _consumer: &mut GroupConsumer,
@@ -36,11 +37,11 @@ pub trait RebalanceListener {
 }
 
 impl GroupConsumer {
-    /// As [`GroupConsumer::poll`], but passes changes of the member's partitions to `listener`: first those that it
-    /// loses, then those that it gets. Such a poll returns no records.
+    /// Like [`GroupConsumer::poll`], but reports assignment changes to `listener`: first the removed partitions, then
+    /// the added ones. A poll that reports a change returns no records.
     ///
     /// # Errors
-    /// As [`GroupConsumer::poll`], and those of the listener.
+    /// The errors of [`GroupConsumer::poll`], and any error that the listener returns.
     pub async fn poll_with(
         &mut self,
         max_wait: Duration,
@@ -56,7 +57,7 @@ impl GroupConsumer {
             let heard =
                 if polled.is_lost { listener.lost(&removed).await } else { listener.revoked(self, &removed).await };
             if let (Err(error), Some(unheard)) = (&heard, &mut self.unheard) {
-                // A commit of a removed member would fail for ever.
+                // If the member was removed, call `lost` next time, because a commit in `revoked` would fail forever.
                 unheard.is_lost |= super::refusals::is_removed(error);
             }
             heard?;

@@ -1,4 +1,4 @@
-//! A member of a consumer group.
+//! A consumer that joins a consumer group, polls its assigned partitions and commits offsets.
 
 mod ahead;
 mod batches;
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
-use self::ahead::{ANSWER_BYTES_MIN, BackgroundCall, PollAhead};
+use self::ahead::{BackgroundCall, PollAhead, RESPONSE_BYTES_MIN};
 pub use self::config::GroupConsumerBuilder;
 use self::heartbeats::{Heartbeats, Timeouts};
 pub use self::listener::RebalanceListener;
@@ -34,64 +34,66 @@ use crate::fetch::JSON_RECORD_BYTES;
 use crate::transport::backoff::{backoff, deadline};
 use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
-/// The size of the records of a poll, as JSON or as they are stored.
+/// The `max_bytes` of a poll, for both JSON records and binary batches.
 const POLL_BYTES: usize = 1 << 20;
-/// After batches that are damaged or too large, the server decodes them for so many polls.
+/// How many polls request JSON records instead of binary batches after a binary response was damaged or too large.
 const JSON_POLLS: u32 = 100;
-/// The most records that a server returns with its default limits.
+/// The highest `max_records` that a server with default limits accepts.
 const RECORDS_MAX: u64 = 10_000;
-/// The same for a server with lower limits.
+/// The `max_records` to fall back to if the server rejects a higher value.
 const RECORDS_MAX_LOW: u64 = 500;
-/// The longest wait of one request. Proxies end requests after 30 seconds or more.
+/// The maximum long-poll wait of one request. Proxies may time out a request after as little as 30 seconds.
 const WAIT_MAX: Duration = Duration::from_secs(25);
-/// How long a server may take to answer, without that wait.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
-/// The pause before the first retry, and the longest pause.
+/// The request timeout, not counting the long-poll wait.
+const RESPONSE_TIME: Duration = Duration::from_secs(30);
+/// The delay before the first retry of a request.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// A member of a consumer group.
 ///
-/// Each [`GroupConsumer::poll`] commits the records of the poll before. If the program ends between two polls, another
-/// member gets the records of the last one again. A task sends heartbeats between the polls. A member that is dropped
-/// without [`GroupConsumer::leave`] keeps its partitions for its session timeout.
+/// Each [`GroupConsumer::poll`] commits the records that the previous poll returned. If the application exits between
+/// two polls, another member receives the last poll's records again. A background task sends heartbeats between polls.
+/// A member that is dropped without [`GroupConsumer::leave`] keeps its partitions until its session times out.
 #[derive(Debug)]
 pub struct GroupConsumer {
     config: GroupConsumerBuilder,
     path: [String; 4],
     cursor: Option<String>,
-    /// The cursor that the last poll has sent.
+    /// The cursor (the server's opaque token for the member's positions) that was sent with the last poll request.
     previous_cursor: Option<String>,
-    /// Whether a join was sent. The group may have the member even if the answer was lost.
+    /// Whether a join request was sent. The member may have joined even if the response was lost.
     has_joined: bool,
-    /// The partitions, and the offset behind the last returned record in each.
+    /// The partitions, and the offset after the last returned record in each.
     positions: Vec<GroupPosition>,
-    /// The partitions that the last poll has taken away. Their offsets can be committed until the next poll.
+    /// The partitions that the last poll revoked. Their offsets can be committed until the next poll.
     given_up: Vec<GroupPosition>,
-    /// The partitions that the last poll has reported to the program.
+    /// The assignment that the application was last told about. It is compared with each new assignment to find added
+    /// and revoked partitions.
     reported: BTreeSet<GroupTopicPartition>,
-    /// Whether the group has removed the member since then.
+    /// Whether the group has removed the member since the last poll returned.
     has_lost_all: bool,
-    /// What the answer to a join has reported.
+    /// Ranges of missing records that the join response reported. The next poll passes them to the application.
     skipped: Vec<GroupGap>,
-    /// Changes of partitions that a listener has not handled yet.
+    /// Assignment changes that the rebalance listener has not handled yet.
     unheard: Option<GroupPoll>,
     seeks: Vec<GroupPosition>,
     paused: BTreeSet<GroupTopicPartition>,
     records_max: Option<u64>,
-    /// The most records that the server accepts as the limit of a poll, as far as is known.
+    /// The highest `max_records` that the server is assumed to accept. Lowered if the server rejects it.
     records_limit: u64,
-    /// `None` before the first join, and if the member sends no heartbeats.
+    /// The member's session and processing timeouts. `None` before the first join, or if heartbeats are disabled.
     timeouts: Option<Timeouts>,
-    /// `None` during a poll.
+    /// The task that sends heartbeats between polls. `None` during a poll.
     heartbeats: Option<Heartbeats>,
-    /// How many of the next polls ask for JSON in place of stored batches.
+    /// How many more polls request JSON records instead of binary batches. The member falls back to JSON after a binary
+    /// response was damaged or too large.
     json_polls: u32,
     ahead: Option<PollAhead>,
 }
 
 impl GroupConsumerBuilder {
-    /// Returns the member. It joins the group with its first poll.
+    /// Builds the group consumer. It joins the group with its first poll.
     pub fn build(self) -> GroupConsumer {
         GroupConsumer {
             path: ["groups".to_owned(), self.group.clone(), "members".to_owned(), random_id()],
@@ -118,29 +120,29 @@ impl GroupConsumerBuilder {
 }
 
 impl GroupConsumer {
-    /// The member's partitions as of the last poll, and the offset behind the last returned record in each.
+    /// The member's partitions as of the last poll, and the offset after the last returned record in each.
     pub fn positions(&self) -> &[GroupPosition] {
         &self.positions
     }
 
-    /// Sets how many records each of the next polls returns at most. The limit is 10,000 records for `None` and for
-    /// larger numbers.
+    /// Sets the maximum number of records per poll. `None` and values above 10,000 mean 10,000.
     pub fn limit_records(&mut self, records: Option<u64>) {
         self.records_max = records;
     }
 
-    /// Commits the records of the last poll, unless the member commits manually, and returns the next ones. Waits for
-    /// records, or for a change of the member's partitions, for at most `max_wait`. Temporary errors can take longer.
+    /// Commits the records of the last poll, and returns the next records. With `manual_commit`, nothing is committed.
+    /// Waits at most `max_wait` for records or for a change of the member's partitions. Retries after transient errors
+    /// can make the call take longer.
     ///
     /// If the call fails or is cancelled, the next one returns the same records.
     ///
     /// # Errors
-    /// A problem `instance-id-in-use`; errors of any call.
+    /// Fails with `instance-id-in-use`. The common request errors also apply.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<GroupPoll, Error> {
         self.poll_until(max_wait, false).await
     }
 
-    /// With `separates_changes`, a result has either records or changes of the member's partitions.
+    /// Polls for up to `max_wait`. With `separates_changes`, a result never has both records and assignment changes.
     async fn poll_until(&mut self, max_wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
         let until = deadline(max_wait);
         self.heartbeats = None;
@@ -151,13 +153,14 @@ impl GroupConsumer {
                 self.start_heartbeats()?;
                 return Ok(polled);
             }
-            // A server that cannot wait answers at once.
+            // Avoid a busy loop, because a server that cannot hold a long poll responds immediately.
             tokio::time::sleep(RETRY_AFTER).await;
         }
     }
 
     fn start_heartbeats(&mut self) -> Result<(), Error> {
-        // The new cursor would confirm that the program has given up the partitions that the poll has removed.
+        // Use the previous cursor. The new one would tell the group that the application has already released the
+        // partitions that this poll revoked.
         let (Some(timeouts), Some(cursor)) = (self.timeouts, &self.previous_cursor) else { return Ok(()) };
         let heartbeat = self.call(Method::POST, Some("heartbeat")).json(&json!({"cursor": cursor}))?;
         self.heartbeats = Some(Heartbeats::start(self.config.client.clone(), heartbeat, timeouts));
@@ -176,7 +179,7 @@ impl GroupConsumer {
                 None => self.join().await?,
             };
             if self.is_changed(&self.positions) {
-                // The program has yet to learn of the partitions that the join has returned.
+                // Do not wait for records, because the application has not been told about its new assignment yet.
                 wait = Duration::ZERO;
             }
             let call = self.poll_call(self.poll_request(&cursor, &withheld), self.config.commits, wait)?;
@@ -187,11 +190,11 @@ impl GroupConsumer {
                     if !separates_changes || polled.records.is_empty() || !self.is_changed(&polled.assignment) {
                         return Ok(self.accept(polled));
                     }
-                    // The same poll without records leaves the cursor before them.
+                    // Poll again with all partitions paused, to get the new assignment without advancing the cursor.
                     withheld.extend(polled.assignment.into_iter().map(|at| at.partition));
                     wait = Duration::ZERO;
                 }
-                // The group has removed the member, because it was silent for too long. Others may have its partitions.
+                // The member timed out and was removed. Its partitions may have been reassigned.
                 Err(error) if is_removed(&error) => self.forget_membership(),
                 Err(error) if self.drop_seeks(&error) => {}
                 Err(error) if self.records_limit > RECORDS_MAX_LOW && has_code(&error, ErrorCode::ValidationFailed) => {
@@ -199,7 +202,7 @@ impl GroupConsumer {
                 }
                 Err(error) => {
                     if has_code(&error, ErrorCode::OffsetOutOfRange) {
-                        // It would fail each poll.
+                        // An out-of-range seek would make every later poll fail too.
                         self.seeks.clear();
                     }
                     return Err(error);
@@ -208,26 +211,30 @@ impl GroupConsumer {
         }
     }
 
-    /// Starts the poll that follows an answer with many batches.
-    fn poll_after(&self, answer: &HttpResponse) -> Option<PollAhead> {
-        // Without heartbeats, a poll that finds no records would leave the program only its session timeout.
+    /// Starts prefetching the next poll's records. Does so only if prefetching and heartbeats are enabled, and
+    /// `response` is a binary response of at least 32 KiB that leaves the member's assignment unchanged.
+    fn poll_after(&self, response: &HttpResponse) -> Option<PollAhead> {
+        // Prefetching needs heartbeats. After an empty prefetch, the application would otherwise have only the session
+        // timeout to finish processing.
         let is_allowed = self.config.fetches_ahead && self.timeouts.is_some();
-        if !is_allowed || answer.body.len() < ANSWER_BYTES_MIN || !batches::are_in(answer) {
+        if !is_allowed || response.body.len() < RESPONSE_BYTES_MIN || !batches::are_in(response) {
             return None;
         }
-        // After a change, the new cursor would confirm that the program has given up the removed partitions.
-        let (polled, _) = batches::split(&answer.body).filter(|(polled, _)| !self.is_changed(&polled.assignment))?;
+        // Do not prefetch after an assignment change. The new cursor would tell the group that the application has
+        // already released the revoked partitions.
+        let (polled, _) = batches::split(&response.body).filter(|(polled, _)| !self.is_changed(&polled.assignment))?;
 
         let request = self.poll_request(&polled.cursor, &BTreeSet::new());
         let call = self.poll_call(request.clone(), false, Duration::ZERO).ok()?;
         Some(PollAhead { request, call: BackgroundCall::start(&self.config.client, call) })
     }
 
-    /// The records that were fetched ahead, if the next poll can return them. An ordinary poll reports any error.
+    /// Returns the prefetched records, unless a seek, a pause, a new record limit or a change in the member's state has
+    /// invalidated them. Errors are ignored, because the ordinary poll that follows reports them.
     async fn take_ahead(&mut self) -> Option<Polled> {
         let ahead = self.ahead.take()?;
         let cursor = self.cursor.clone()?;
-        // A seek, a pause or another limit changes the request.
+        // A seek, a pause or a new record limit invalidates the prefetched records.
         if ahead.request != self.poll_request(&cursor, &BTreeSet::new()) {
             return None;
         }
@@ -247,7 +254,7 @@ impl GroupConsumer {
         Some(polled)
     }
 
-    /// The fields of a poll that select its records.
+    /// Builds the request fields that determine which records a poll returns.
     fn poll_request(&self, cursor: &str, withheld: &BTreeSet<GroupTopicPartition>) -> Value {
         let mut request = json!({
             "cursor": cursor, "max_bytes": POLL_BYTES,
@@ -268,24 +275,26 @@ impl GroupConsumer {
         }
 
         let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
-        let mut call = self.call(Method::POST, Some("poll")).json(&request)?.bounded(limit).within(wait + ANSWER_TIME);
+        let mut call =
+            self.call(Method::POST, Some("poll")).json(&request)?.bounded(limit).within(wait + RESPONSE_TIME);
         call.headers.extend((self.json_polls == 0).then(|| ("accept", format!("{}, */*", batches::MEDIA_TYPE))));
         Ok(call)
     }
 
-    /// Parses the answer to a poll. `None` if the poll has to be repeated.
-    fn read(&mut self, answer: &HttpResponse) -> Result<Option<Polled>, Error> {
-        if self.json_polls > 0 || !batches::are_in(answer) {
+    /// Parses the response to a poll. Returns `None` if a binary response is damaged or too large; the poll must then
+    /// be retried, and requests JSON instead.
+    fn read(&mut self, response: &HttpResponse) -> Result<Option<Polled>, Error> {
+        if self.json_polls > 0 || !batches::are_in(response) {
             self.json_polls = self.json_polls.saturating_sub(1);
-            return answer.json().map(Some);
+            return response.json().map(Some);
         }
 
-        let polled = batches::read(&answer.body);
+        let polled = batches::read(&response.body);
         self.json_polls = if polled.is_some() { 0 } else { JSON_POLLS };
         Ok(polled)
     }
 
-    /// Lets the next poll join again. The member then continues at the committed offsets.
+    /// Clears the membership state, so that the next poll rejoins the group and resumes at the committed offsets.
     fn forget_membership(&mut self) {
         self.cursor = None;
         self.has_lost_all = true;
@@ -293,7 +302,7 @@ impl GroupConsumer {
         self.paused.clear();
     }
 
-    /// Drops the seeks in a topic that `error` reports as deleted. Returns whether there were any.
+    /// Cancels the pending seeks in a topic that `error` reports as deleted. Returns whether there were any.
     fn drop_seeks(&mut self, error: &Error) -> bool {
         let Some(problem) = error.problem().filter(|_| has_code(error, ErrorCode::TopicNotFound)) else { return false };
         let deleted = problem.extras.get("topic");
@@ -302,7 +311,7 @@ impl GroupConsumer {
         self.seeks.len() < before
     }
 
-    /// Whether the program knows other partitions than these.
+    /// Whether `assignment` differs from the assignment that was last reported to the application.
     fn is_changed(&self, assignment: &[GroupPosition]) -> bool {
         self.has_lost_all
             || assignment.len() != self.reported.len()
@@ -326,10 +335,10 @@ impl GroupConsumer {
         GroupPoll { records: polled.records, added, removed, is_lost, skipped }
     }
 
-    /// Commits all records that the polls have returned, also those of partitions that the last poll has taken away.
+    /// Commits all records returned so far, including records of partitions that the last poll revoked.
     ///
     /// # Errors
-    /// As [`GroupConsumer::commit_offsets`].
+    /// Same as [`GroupConsumer::commit_offsets`].
     pub async fn commit(&self) -> Result<(), Error> {
         let offset = |at: &GroupPosition| GroupOffset {
             topic: at.partition.topic.clone(),
@@ -340,28 +349,30 @@ impl GroupConsumer {
         self.commit_offsets(&self.positions.iter().chain(&self.given_up).map(offset).collect::<Vec<_>>()).await
     }
 
-    /// Commits offsets of the member's partitions: all of them, or none. They can also move back.
+    /// Commits offsets for the member's partitions atomically. An offset may be lower than the committed one.
     ///
     /// # Errors
-    /// A problem `unknown-member`, `partition-not-assigned` or `offset-changed`, or [`Error::Input`] if the group has
-    /// removed the member and it has not joined again: nothing was committed, and another member may have read on.
-    /// Errors of any call.
+    /// Fails with `unknown-member`, `partition-not-assigned` or `offset-changed`, or with [`Error::Input`] if the
+    /// member was removed and has not rejoined. In these cases nothing was committed, and another member may have read
+    /// further. The common request errors also apply.
     pub async fn commit_offsets(&self, offsets: &[GroupOffset]) -> Result<(), Error> {
         if offsets.is_empty() {
             return Ok(());
         }
         let Some(cursor) = &self.cursor else {
-            return Err(Error::Input("nothing was committed: the client is not a member of the group now".to_owned()));
+            return Err(Error::Input(
+                "nothing was committed: the client is no longer a member of the group".to_owned(),
+            ));
         };
         let call = self.call(Method::PUT, Some("offsets")).json(&json!({"cursor": cursor, "offsets": offsets}))?;
         self.send(&call).await.map(|_| ())
     }
 
-    /// Continues a partition at another offset, from the next poll on, unless the member has lost the partition by
-    /// then. The committed offset moves back only with a [`GroupConsumer::commit`].
+    /// Makes the next poll read a partition from `next_offset`. The seek is ignored if the member has lost the
+    /// partition by then. The committed offset moves back only with a [`GroupConsumer::commit`].
     ///
     /// # Errors
-    /// [`Error::Input`] if the member does not have the partition.
+    /// [`Error::Input`] if the partition is not assigned to this member.
     pub fn seek(&mut self, topic: &str, partition: u32, next_offset: u64) -> Result<(), Error> {
         let partition = self.own(topic, partition)?;
         self.positions.iter_mut().filter(|at| at.partition == partition).for_each(|at| at.next_offset = next_offset);
@@ -374,45 +385,45 @@ impl GroupConsumer {
     /// the partition.
     ///
     /// # Errors
-    /// [`Error::Input`] if the member does not have the partition.
+    /// [`Error::Input`] if the partition is not assigned to this member.
     pub fn pause(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let partition = self.own(topic, partition)?;
         self.paused.insert(partition);
         Ok(())
     }
 
-    /// Continues a paused partition.
+    /// Resumes a paused partition.
     ///
     /// # Errors
-    /// [`Error::Input`] if the member does not have the partition.
+    /// [`Error::Input`] if the partition is not assigned to this member.
     pub fn resume(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let partition = self.own(topic, partition)?;
         self.paused.remove(&partition);
         Ok(())
     }
 
-    /// Leaves the group. Others get the partitions at once. Commits the records of the last poll, unless the member
-    /// commits manually.
+    /// Commits the records of the last poll, and leaves the group. With `manual_commit`, nothing is committed. The
+    /// partitions are reassigned immediately.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn leave(self) -> Result<(), Error> {
         self.end(false, self.config.commits).await
     }
 
-    /// As [`GroupConsumer::leave`], but commits nothing: others get the records of the last poll again.
+    /// Like [`GroupConsumer::leave`], but commits nothing, so other members receive the records of the last poll again.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn leave_without_commit(self) -> Result<(), Error> {
         self.end(false, false).await
     }
 
-    /// As [`GroupConsumer::leave`], but keeps the partitions for the session timeout. Until then, a member that joins
+    /// Like [`GroupConsumer::leave`], but keeps the partitions for the session timeout. Until then, a member that joins
     /// with the same [`GroupConsumerBuilder::instance_id`] gets them.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn leave_for_restart(self) -> Result<(), Error> {
         self.end(true, self.config.commits).await
     }
@@ -430,7 +441,7 @@ impl GroupConsumer {
         let call = self.call(Method::PUT, None).json(&self.config.subscription)?;
         self.has_joined = true;
         let joined: Polled = self.send(&call).await?.json()?;
-        // Two clients with the same instance id would replace each other for ever.
+        // Take over only on the first join. Otherwise two clients with one instance id would keep replacing each other.
         self.config.subscription.takeover = false;
         self.timeouts = joined.timeouts().filter(|_| self.config.sends_heartbeats);
         self.cursor = Some(joined.cursor.clone());
@@ -445,15 +456,15 @@ impl GroupConsumer {
         if is_own {
             Ok(named)
         } else {
-            Err(Error::Input(format!("the member does not have partition {partition} of {topic}")))
+            Err(Error::Input(format!("the member does not have partition {partition} of {topic} assigned to it")))
         }
     }
 
     fn call(&self, method: Method, what: Option<&str>) -> Call {
-        Call::new(method, self.path.iter().map(String::as_str).chain(what)).within(ANSWER_TIME)
+        Call::new(method, self.path.iter().map(String::as_str).chain(what)).within(RESPONSE_TIME)
     }
 
-    /// Sends a call, and repeats it after temporary errors. All calls of a member can be repeated.
+    /// Sends a request, and retries it after transient errors. All of a member's requests are safe to retry.
     async fn send(&self, call: &Call) -> Result<HttpResponse, Error> {
         let start = Instant::now();
         let mut failures = 0;

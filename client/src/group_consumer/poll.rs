@@ -1,4 +1,4 @@
-//! What a poll returns.
+//! The result types of a group member's poll: records, assignment changes and gaps.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -12,32 +12,29 @@ use crate::record::{Record, WireRecord};
 /// A position in a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPosition {
-    /// The partition.
     #[serde(flatten)]
     pub partition: GroupTopicPartition,
     /// The offset of the next record.
     pub next_offset: u64,
 }
 
-/// Records that were deleted before the group has read them.
+/// A range of offsets that the group cannot read completely, because records were deleted or lost, or because
+/// compaction removed tombstones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupGap {
-    /// The partition.
     #[serde(flatten)]
     pub partition: GroupTopicPartition,
-    /// The offset that was next.
+    /// The offset that was expected next.
     pub from_offset: u64,
-    /// The offset at which the group goes on: a later one after a deletion, an earlier one if the log has lost its end,
-    /// and the same one if compaction has removed later tombstones.
+    /// The offset at which the group continues. It is greater than `from_offset` if records were deleted, less if the
+    /// end of the log was lost, and equal if compaction has removed tombstones after this offset.
     pub to_offset: u64,
 }
 
 /// A record and its topic.
 #[derive(Debug, Clone, PartialEq)]
 pub struct GroupRecord {
-    /// The topic.
     pub topic: String,
-    /// The record.
     pub record: Record,
 }
 
@@ -46,15 +43,15 @@ pub struct GroupRecord {
 pub struct GroupPoll {
     /// The records, ordered by offset in each partition.
     pub records: Vec<GroupRecord>,
-    /// Partitions that the member reads from now on.
+    /// Newly assigned partitions.
     pub added: Vec<GroupTopicPartition>,
-    /// Partitions that the member no longer reads. Another member gets them after the next poll. If the group has
-    /// removed this member, because it was silent for too long, others may have them already, and a partition can be in
-    /// both lists.
+    /// Revoked partitions. Another member gets them after this member's next poll. If this member timed out and was
+    /// removed from the group, other members may have them already, and a partition can be in both `added` and
+    /// `removed`.
     pub removed: Vec<GroupTopicPartition>,
     /// Whether the group has removed this member. The offsets of `removed` can then no longer be committed.
     pub is_lost: bool,
-    /// Records that the group will not get, or that the log has lost.
+    /// The offset ranges that the group cannot read, because their records were deleted or lost.
     pub skipped: Vec<GroupGap>,
 }
 
@@ -64,7 +61,7 @@ impl GroupPoll {
     }
 }
 
-/// The answer to a join and to a poll.
+/// The response to a join and to a poll.
 #[derive(Deserialize)]
 pub(super) struct Polled {
     #[serde(default)]
@@ -78,7 +75,7 @@ pub(super) struct Polled {
     max_poll_interval_ms: Option<NonZeroU32>,
 }
 
-/// Where the batches of one partition are in the answer.
+/// Describes the section of a binary poll response that holds one partition's record batches.
 #[derive(Deserialize)]
 pub(super) struct PartitionBatches {
     pub(super) topic: String,
@@ -89,7 +86,7 @@ pub(super) struct PartitionBatches {
 }
 
 impl Polled {
-    /// Only the answer to a join has them.
+    /// Returns the member's timeouts, which only a join response contains.
     pub(super) fn timeouts(&self) -> Option<Timeouts> {
         let duration = |millis: NonZeroU32| Duration::from_millis(millis.get().into());
         Some(Timeouts { session: duration(self.session_timeout_ms?), processing: duration(self.max_poll_interval_ms?) })

@@ -1,4 +1,4 @@
-//! A member that returns its records one at a time.
+//! A consumer group member that returns records one at a time and commits them automatically.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,41 +14,42 @@ use crate::admin::group::GroupOffset;
 use crate::client::Client;
 use crate::error::Error;
 
-/// The size of the first batch.
+/// The number of records that the first poll requests.
 const RECORDS_FIRST: u64 = 10;
-/// A batch grows while the program handles it faster than this, and shrinks otherwise.
+/// The target processing time for one poll's records. The consumer requests more records per poll while the application
+/// is faster than this, and fewer otherwise.
 const BATCH_TIME: Duration = Duration::from_secs(1);
-/// The most gaps that wait for [`GroupRecords::take_gaps`].
+/// The maximum number of gaps (ranges of missing records) kept until [`GroupRecords::take_gaps`] is called.
 const GAPS_MAX: usize = 1_000;
 
-/// The records of a member of a consumer group. Returned by [`Client::consume`].
+/// A consumer group member that returns one record at a time. Returned by [`Client::consume`].
 ///
-/// A record counts as handled at the next call of [`GroupRecords::next`] or [`GroupRecords::leave`]. If the program
-/// ends without them, another member gets the records of the last batch again.
+/// A record counts as handled at the next call of [`GroupRecords::next`] or [`GroupRecords::leave`]. If the application
+/// exits without calling either, another member gets the records of the last poll again.
 #[derive(Debug)]
 pub struct GroupRecords {
     member: GroupConsumer,
-    /// The rest of the last batch.
+    /// Records of the last poll that have not been returned yet.
     waiting: VecDeque<GroupRecord>,
-    /// The offset behind the last returned record of the batch, in each partition.
+    /// For each partition of the last poll, the offset after the last record that the application has received.
     returned: BTreeMap<GroupTopicPartition, u64>,
-    /// When the batch has arrived. `None` from the next poll on.
+    /// When the last poll's records arrived. Reset to `None` when the next poll starts.
     received_at: Option<Instant>,
     batch_records: u64,
     gaps: Vec<GroupGap>,
 }
 
 impl Client {
-    /// Reads a topic as a member of a group. A new group begins at the earliest record.
-    /// [`GroupConsumerBuilder::build_records`] takes other settings.
+    /// Reads a topic as a member of a group. A new group starts at the earliest record. For other settings, use
+    /// [`GroupConsumerBuilder::build_records`].
     pub fn consume(&self, topic: &str, group: &str) -> GroupRecords {
         self.group_consumer(group).topic(topic).from_earliest().build_records()
     }
 }
 
 impl GroupConsumerBuilder {
-    /// Returns a member that gives out single records, and commits those that were handled, also after
-    /// [`GroupConsumerBuilder::manual_commit`]. It joins the group when the first record is asked for.
+    /// Builds a member that returns one record at a time. It commits processed records automatically, even if
+    /// [`GroupConsumerBuilder::manual_commit`] was set. It joins the group when the first record is requested.
     pub fn build_records(mut self) -> GroupRecords {
         self.commits = true;
         GroupRecords {
@@ -66,10 +67,10 @@ impl GroupRecords {
     /// Waits for the next record. If the call fails or is cancelled, no record is skipped.
     ///
     /// # Errors
-    /// As [`GroupConsumer::poll`].
+    /// Same as [`GroupConsumer::poll`].
     pub async fn next(&mut self) -> Result<GroupRecord, Error> {
         if !self.waiting.is_empty() && self.member.heartbeats.as_ref().is_some_and(Heartbeats::have_ended) {
-            // The next poll must not commit the rest of the batch.
+            // Heartbeats have stopped. Rejoin, so that the next poll does not commit the unprocessed records.
             self.waiting.clear();
             self.member.forget_membership();
         }
@@ -102,16 +103,16 @@ impl GroupRecords {
         Ok(())
     }
 
-    /// Returns the ranges of records that were deleted before the group has read them: the first 1,000 since the last
-    /// call.
+    /// Returns the offset ranges whose records were deleted or lost before the group could read them. Only the first
+    /// 1,000 ranges since the previous call are kept.
     pub fn take_gaps(&mut self) -> Vec<GroupGap> {
         std::mem::take(&mut self.gaps)
     }
 
-    /// Commits the records that were returned, and leaves the group. Others get the partitions at once.
+    /// Commits the records that were returned, and leaves the group. The partitions are reassigned immediately.
     ///
     /// # Errors
-    /// As [`GroupConsumer::commit_offsets`]. The records of the last batch then come again.
+    /// Same as [`GroupConsumer::commit_offsets`]. After an error, the last poll's records are delivered again.
     pub async fn leave(self) -> Result<(), Error> {
         if self.waiting.is_empty() {
             return self.member.leave().await;

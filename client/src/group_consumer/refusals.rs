@@ -1,4 +1,4 @@
-//! What the errors of a group mean to its member.
+//! Classifies the group coordinator's errors, such as those that mean that the member was removed.
 
 use tidegate_types::ErrorCode;
 

@@ -1,4 +1,4 @@
-//! A member that commits its results together with its offsets: consume, transform, produce, exactly once.
+//! Exactly-once consume-transform-produce: a group member that commits its output and its offsets in one transaction.
 
 use std::time::Duration;
 
@@ -12,35 +12,37 @@ use super::refusals::{has_code, is_removed};
 use crate::error::Error;
 use crate::transaction::{Step, TransactionOptions};
 
-/// A member of a consumer group whose results are written once for each record, wherever the program ends.
+/// A consumer group member that writes each input record's results exactly once, even if the application crashes.
 ///
-/// Call [`Worker::poll`] and [`Worker::commit`] in turn. A record can be returned more than once, so only effects
-/// within the [`Step`] happen once. Both calls can be cancelled.
+/// Call [`Worker::poll`] and [`Worker::commit`] alternately. A record can be returned more than once, so the guarantee
+/// covers only the writes in the [`Step`]. Both calls are safe to cancel.
 #[derive(Debug)]
 pub struct Worker {
-    /// Its cursor stays before the records of a poll until their results are committed.
+    /// The underlying group consumer. Its position advances past a poll's records only when their output is committed.
     member: GroupConsumer,
-    /// The cursor after those records.
+    /// The cursor (position token) to commit for the last poll's records; `None` if no records await a commit.
     pending: Option<String>,
 }
 
 impl GroupConsumerBuilder {
-    /// Returns a member that commits with transactions. It joins the group with its first poll.
+    /// Builds a group member that commits its output records and its offsets in one transaction. It joins the group
+    /// with its first poll.
     pub fn build_worker(self) -> Worker {
         Worker { member: self.build(), pending: None }
     }
 }
 
 impl Worker {
-    /// Sets how many records a poll returns at most. The results of a poll must fit into one request.
+    /// Sets the maximum number of records per poll. Choose it so that the output for one poll's records fits in one
+    /// commit request.
     pub fn limit_records(&mut self, records: Option<u64>) {
         self.member.limit_records(records);
     }
 
-    /// Returns the next records. If the last poll was not committed, its records come again.
+    /// Returns the next records. If the last poll was not committed, its records are returned again.
     ///
     /// # Errors
-    /// As [`GroupConsumer::poll`].
+    /// Same as [`GroupConsumer::poll`].
     pub async fn poll(&mut self, max_wait: Duration) -> Result<GroupPoll, Error> {
         self.pending = None;
         let polled = self.member.poll_until(max_wait, true).await?;
@@ -51,17 +53,22 @@ impl Worker {
         Ok(polled)
     }
 
-    /// Commits the results of the last poll and its offsets in one transaction. The step can be empty.
+    /// Writes the output records in `results`, if any, and commits the last poll's offsets, in one transaction.
     ///
-    /// Returns `false` if the group has passed the records or has given them to another member. The results are
-    /// dropped, unless an earlier attempt has committed them. The next poll then continues where the group is.
+    /// Returns `false` if the group has already committed past these records or has assigned them to another member.
+    /// The results are dropped, unless an earlier attempt has committed them. The next poll then continues at the
+    /// group's committed offsets.
     ///
     /// # Errors
-    /// As [`crate::Client::execute`]. Polling on is safe after any error. [`Error::Input`] if the step has offsets,
-    /// or if it has records although no polled records wait for a commit.
+    /// Same as [`crate::Client::execute`]. It is safe to keep polling after any error. [`Error::Input`] if the step has
+    /// offsets, or if it has records although no polled records wait for a commit.
     pub async fn commit(&mut self, mut results: Step) -> Result<bool, Error> {
         if results.group.is_some() || (self.pending.is_none() && results.has_records()) {
-            return Err(Error::Input("a worker commits only the results of its last poll, and only once".to_owned()));
+            return Err(Error::Input(
+                "a worker can commit only its last poll's results, and only once; call `poll` before each `commit`, \
+                 and do not set offsets in the step"
+                    .to_owned(),
+            ));
         }
         let Some(cursor) = &self.pending else { return Ok(true) };
 
@@ -86,10 +93,11 @@ impl Worker {
         Ok(false)
     }
 
-    /// Leaves the group. Others get the partitions at once, with the records that are not committed.
+    /// Leaves the group. The partitions are reassigned immediately, and their new owners receive the uncommitted
+    /// records.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn leave(self) -> Result<(), Error> {
         self.member.leave_without_commit().await
     }

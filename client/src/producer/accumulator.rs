@@ -1,4 +1,5 @@
-//! The producer's decisions: which batch a record joins, which batches are sent and when. No tasks, clocks or requests.
+//! Collects the producer's records into batches, and decides when to send each batch. This is a pure state machine: it
+//! has no tasks, reads no clock and sends no requests.
 //!
 //! ```text
 //!   append ──> open ──(full, lingered, flushed)──> sealed ──poll──> in flight ──finished──┬─> completed
@@ -6,9 +7,9 @@
 //!                                                    └──────── retry, in order ───────────┘
 //! ```
 //!
-//! Every accepted record is completed exactly once: written, failed, or expired
-//! `delivery_timeout` after it was accepted. Until then it counts in the buffer. [`super::batch_results`] decides what
-//! happens after a response, and [`super::sequence`] assigns sequences.
+//! Every accepted record is completed exactly once: written, failed, or expired `delivery_timeout` after it was
+//! accepted. Until then it counts towards the buffer. [`super::batch_results`] decides what happens after a response,
+//! and [`super::sequence`] assigns sequences.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use super::partition_queue::{PartitionKey, PartitionQueue};
 use super::producer_id::ProducerIdCache;
 use crate::record::NewRecord;
 
-/// Requests in flight for all partitions together.
+/// The maximum number of in-flight requests for all partitions together.
 pub(super) const REQUESTS_MAX: usize = 256;
 
 /// A batch to send now.
@@ -35,7 +36,7 @@ pub(super) struct ReadyBatch {
     pub(super) topic: Arc<str>,
     pub(super) partition: u32,
     pub(super) batch: Batch,
-    /// The time limit of the request.
+    /// The timeout of the request.
     pub(super) timeout: Duration,
 }
 
@@ -43,13 +44,14 @@ pub(super) struct ReadyBatch {
 #[derive(Debug)]
 pub(super) struct Appended {
     pub(super) delivery: Delivery,
-    /// Whether the driver has to poll again.
+    /// Whether the producer's background task must be woken to check for batches to send.
     pub(super) needs_poll: bool,
-    /// Whether the record did not fit into the open batch. Records without a key may go to another partition now.
+    /// Whether the partition's current batch was closed because the record did not fit. The sticky partitioner can then
+    /// switch to another partition for records without a key.
     pub(super) is_batch_closed: bool,
 }
 
-/// The queues of all partitions, their timers and the size of the buffer.
+/// Buffers the producer's records in batches for each partition, and decides when each batch is sent or expires.
 #[derive(Debug)]
 pub(super) struct Accumulator {
     pub(super) config: ProducerConfig,
@@ -58,7 +60,8 @@ pub(super) struct Accumulator {
     timers: BTreeSet<(Duration, PartitionKey)>,
     /// Partitions that wait until fewer than [`REQUESTS_MAX`] requests are in flight.
     pub(super) waiting_for_capacity: VecDeque<PartitionKey>,
-    /// Batches that are sealed and not completed.
+    /// The results that `flush` waits for: one for each batch that is closed to new records but not yet acknowledged or
+    /// failed.
     pub(super) pending: BTreeMap<BatchPosition, Arc<Completion>>,
     pub(super) producer_id: ProducerIdCache,
     next_id: u64,
@@ -90,17 +93,17 @@ impl Accumulator {
         self.metrics
     }
 
-    /// Counts a call that waits for space.
+    /// Records in the metrics that a send had to wait for buffer space.
     pub(super) fn count_wait(&mut self) {
         self.metrics.waits_for_room += 1;
     }
 
-    /// Whether every accepted record is completed.
+    /// Whether every accepted record has been acknowledged or has failed.
     pub(super) fn is_idle(&self) -> bool {
         self.metrics.buffered_bytes == 0 && self.metrics.requests_in_flight == 0
     }
 
-    /// Returns the key of a partition's queue, and creates the queue if needed.
+    /// Returns the index of the queue that holds a partition's batches, and creates the queue on first use.
     pub(super) fn key_of(&mut self, topic: &Arc<str>, partition: u32) -> PartitionKey {
         let known = self.keys.get(topic).and_then(|keys| keys.get(partition as usize).copied().flatten());
         known.unwrap_or_else(|| {
@@ -113,8 +116,8 @@ impl Accumulator {
         })
     }
 
-    /// Adds a record of `bytes` to the partition's open batch, which gets at most `max_batch_bytes`. The caller has
-    /// checked the space.
+    /// Adds a record of size `bytes` to the partition's open batch, which may grow to `max_batch_bytes`. The caller
+    /// must have checked that the buffer has space.
     pub(super) fn append(
         &mut self,
         now: impl FnOnce() -> Duration,
@@ -155,7 +158,7 @@ impl Accumulator {
         Ok(Appended { delivery, needs_poll: is_new, is_batch_closed: is_full })
     }
 
-    /// Sets the timer of a partition to the time at which its queue needs attention.
+    /// Sets a partition's timer to the next time at which one of its batches must be sent, closed or expired.
     pub(super) fn reset_timer(&mut self, key: PartitionKey) {
         let queue = &mut self.queues[key.0];
         let next_at = queue.next_wake(&self.config);
@@ -171,7 +174,7 @@ impl Accumulator {
         }
     }
 
-    /// Fails expired batches and returns those to send now.
+    /// Fails the batches that have expired, and returns the batches that are ready to send.
     pub(super) fn poll(&mut self, now: Duration) -> Vec<ReadyBatch> {
         let mut sendings = Vec::new();
         while let Some((_, key)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
@@ -241,14 +244,16 @@ impl Accumulator {
         timer.into_iter().chain(self.producer_id.next_wake()).min()
     }
 
-    /// Lets a partition that stopped at a failure accept records again.
+    /// Accepts records for a partition again, after a failed record has stopped the partition because `stop_at_failure`
+    /// is set.
     pub(super) fn resume(&mut self, topic: &str, partition: u32) {
         if let Some(key) = self.keys.get(topic).and_then(|keys| keys.get(partition as usize).copied().flatten()) {
             self.queues[key.0].resume();
         }
     }
 
-    /// Seals all open batches, so that they are sent at once. Returns the completions of all accepted records.
+    /// Closes all open batches, so that they are sent at once. Returns handles for awaiting the results of all accepted
+    /// records.
     pub(super) fn flush(&mut self) -> Vec<Arc<Completion>> {
         for key in (0..self.queues.len()).map(PartitionKey) {
             if self.seal(key) {
@@ -258,7 +263,7 @@ impl Accumulator {
         self.pending.values().cloned().collect()
     }
 
-    /// Seals the partition's open batch. Returns whether there was one.
+    /// Closes the partition's open batch to new records. Returns whether there was an open batch.
     pub(super) fn seal(&mut self, key: PartitionKey) -> bool {
         let Some(batch) = self.queues[key.0].seal(|| next(&mut self.next_id)) else { return false };
         self.pending.insert(batch.position(), Arc::clone(batch.deliveries.completion()));
@@ -266,12 +271,13 @@ impl Accumulator {
         true
     }
 
-    /// Stops a partition behind `position`. Returns the batches that will not be sent.
+    /// Stops sending to a partition because the batch at `position` has failed. Returns the later batches, which will
+    /// not be sent.
     pub(super) fn stop_behind(&mut self, key: PartitionKey, position: BatchPosition) -> Vec<Batch> {
         self.queues[key.0].stop(position, || next(&mut self.next_id))
     }
 
-    /// Drops everything that is not in flight. Its records are completed with the error `Closed`.
+    /// Drops all batches that are not in flight. Their records fail with the error `Closed`.
     pub(super) fn clear(&mut self) {
         self.timers.clear();
         self.pending.clear();

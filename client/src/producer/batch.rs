@@ -1,5 +1,5 @@
-//! A batch of the producer: an open one collects records; a sealed one is encoded once and keeps its bytes over all
-//! attempts with the same stamp.
+//! The producer's batches. An open batch collects records. A sealed batch is encoded once, and every attempt with the
+//! same producer id, epoch and sequence sends the same bytes.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -19,13 +19,15 @@ use crate::record::NewRecord;
 static LIMITS: LazyLock<Limits> = LazyLock::new(Limits::default);
 /// The largest size of a record's fields before its key, as [`RecordSet::bytes`] counts them.
 const RECORD_OVERHEAD: usize = 21;
-/// Bytes that a batch counts in the buffer besides its records.
+/// The bytes charged to the buffer for each batch, in addition to its records.
 pub(super) const BATCH_OVERHEAD: usize = 1 << 10;
 
-/// An open batch that cannot be sent accepts records for `delivery_timeout` divided by this.
+/// A batch that cannot be sent yet stops accepting records after `delivery_timeout` divided by this number (7.5 s by
+/// default). All records in a batch expire with the first one, so without this limit a record could expire just after
+/// it was added.
 const OPEN_TIME_DIVISOR: u32 = 16;
 
-/// The position of a batch in its partition. The fields are compared in their order.
+/// A sort key that keeps a partition's batches in the order in which their records were produced, even after a split.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BatchPosition {
     pub(super) batch_id: u64,
@@ -33,7 +35,7 @@ pub(super) struct BatchPosition {
     pub(super) first_record: u32,
 }
 
-/// The bytes that [`RecordSet::bytes`] will count for `record`. They are never less than it takes in a batch.
+/// The size that [`RecordSet::bytes`] will count for `record`. It is an upper bound on the record's encoded size.
 pub(super) fn record_bytes(record: &NewRecord) -> usize {
     let headers = record
         .headers
@@ -75,7 +77,7 @@ impl OpenBatch {
         Self { set, deliveries: DeliveryHandle::new(partition), bytes: 0, created: now }
     }
 
-    /// Adds a record of `bytes`. Returns its index.
+    /// Adds a record whose size is `bytes`. Returns its index in the batch.
     pub(super) fn push(&mut self, record: &NewRecord, timestamp: i64, bytes: usize) -> Result<u32, ProducerError> {
         let headers = record.headers.iter().map(|h| BorrowedHeader { name: &h.name, value: h.value.as_deref() });
         self.set
@@ -91,12 +93,13 @@ impl OpenBatch {
         Ok(self.deliveries.add())
     }
 
-    /// When the batch is sealed even if it cannot be sent yet. All its records expire with the first one.
+    /// Returns when the batch stops accepting records, even if it cannot be sent yet. All its records expire with the
+    /// first one, so a record added later would get too little of `delivery_timeout`.
     pub(super) fn closes_at(&self, config: &ProducerConfig) -> Duration {
         self.created.saturating_add(config.linger.max(config.delivery_timeout / OPEN_TIME_DIVISOR))
     }
 
-    /// Ends the batch.
+    /// Closes the batch to further records.
     pub(super) fn seal(self, id: u64) -> Batch {
         self.deliveries.seal();
         Batch {
@@ -118,22 +121,23 @@ impl OpenBatch {
 /// A batch that accepts no more records.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Increases with each batch. The parts of a split batch keep it.
+    /// The batch's serial number in this producer. If the batch is split, all its parts keep the number.
     pub(super) id: u64,
     pub(super) body: Body,
-    /// Bytes that the records count in the buffer.
+    /// The bytes charged to the buffer for the records.
     pub(super) bytes: usize,
-    /// When the first record was accepted.
+    /// When the batch's first record was added. `delivery_timeout` counts from this time.
     pub(super) created: Duration,
-    /// Bytes that the batch counts besides its records.
+    /// The bytes charged to the buffer in addition to the records.
     pub(super) overhead: usize,
-    /// The number of the first request among those of the partition. The parts of a split batch keep it.
+    /// Numbers the partition's batches in the order in which they were first sent. The parts of a split batch share it.
     pub(super) send_order: Option<u64>,
-    /// Producer id, epoch and sequence, from the first request on.
+    /// The producer id, epoch and sequence, assigned when the batch is first sent.
     pub(super) producer: Option<ProducerSequence>,
-    /// Whether all earlier batches of the partition were completed at the last request.
+    /// Whether all earlier batches of the partition had been acknowledged or had failed when this batch was last sent.
+    /// If so, and the server reports missing sequence numbers, no earlier batch is left to supply them.
     pub(super) is_oldest: bool,
-    /// Whether the partition misses an earlier batch. This batch is sent again when all earlier ones are completed.
+    /// Whether the server reported a sequence gap before this batch. It is resent once all earlier batches complete.
     pub(super) waits_for_earlier: bool,
     pub(super) deliveries: DeliveryHandle,
     /// The error of the last request.
@@ -143,14 +147,14 @@ pub(super) struct Batch {
 /// The records of a batch.
 #[derive(Debug, Clone)]
 pub(super) enum Body {
-    /// Not yet encoded.
+    /// Records that have not been encoded yet.
     Records(RecordSet),
-    /// Encoded, as they are sent.
+    /// The encoded batch, exactly as it is sent to the server.
     Encoded(RecordBatch),
 }
 
 impl Body {
-    /// The size if encoded, otherwise 0.
+    /// The size of the encoded batch in bytes, or 0 if the records have not been encoded yet.
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Records(_) => 0,
@@ -163,7 +167,8 @@ impl Body {
         Self::Records(RecordSetBuilder::with_capacity(&LIMITS, 0, 0).finish())
     }
 
-    /// Encodes the records with `codec`, and sets `producer`, unless both was done before.
+    /// Returns the records as a batch that is compressed with `codec` and carries the id, epoch and sequence in
+    /// `producer`. An already encoded batch is reused.
     pub(super) fn encode(self, codec: Codec, producer: Option<ProducerSequence>) -> Result<RecordBatch, String> {
         match (self, producer) {
             (Self::Encoded(batch), Some(producer)) if batch.producer() != Some(producer) => {
@@ -205,7 +210,7 @@ impl Batch {
     /// Splits the batch before the records at `indexes`, which are sorted and within the batch.
     ///
     /// # Errors
-    /// The whole batch, if its own bytes cannot be read.
+    /// Returns the unsplit batch if its encoded bytes cannot be decoded.
     pub(super) fn split(self, indexes: &[u32]) -> Result<Vec<Self>, (Box<Self>, String)> {
         let sets = match self.body.split(indexes) {
             Ok(sets) => sets,

@@ -1,4 +1,4 @@
-//! What happens to a batch after its request: it is completed, sent again, or split.
+//! Handles the result of a produce request by completing, retrying or splitting the batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,34 +13,34 @@ use crate::error::Error;
 use crate::identity::ProducerIdentity;
 use crate::transport::backoff::backoff;
 
-/// The result of a request.
+/// The outcome of a request that the producer has sent.
 #[derive(Debug)]
 pub(super) enum BatchResult {
-    /// Written, from this offset on. `None` without acknowledgements, or for a duplicate whose offset the partition has
-    /// forgotten.
+    /// The batch was written at this base offset. `None` if acknowledgements are off, or for a duplicate whose offset
+    /// the partition no longer remembers.
     Written(Option<u64>),
-    /// A temporary error.
+    /// The request failed with a transient error, so the batch can be retried.
     Retry(Arc<Error>, SideEffects),
-    /// Too large for the topic or the server. Its halves may be accepted.
+    /// The batch is too large for the topic or the server. It may be accepted if it is split in half.
     TooLarge(Arc<Error>),
     /// Nothing was written, because these records are invalid.
     Rejected(Vec<RefusedRecord>, Arc<Error>),
-    /// Nothing was written, because the partition misses earlier sequences. Has the expected sequence, if the server
-    /// names it.
+    /// Nothing was written, because the partition is missing earlier sequence numbers. Contains the expected sequence
+    /// number, if the server reported it.
     Gap(Option<i32>, Arc<Error>),
     /// Nothing was written, because another producer has started a later epoch of the producer id.
     Fenced(Arc<Error>),
-    /// The cluster has not assigned the producer id, for example because its data was replaced. No batch with this id
-    /// is there.
+    /// The cluster does not know this producer id, for example because the cluster's data was replaced. No batch with
+    /// this id is therefore stored.
     UnknownId(Arc<Error>),
-    /// A permanent error.
+    /// The request failed with a permanent error, so the batch's records fail.
     Failed(Arc<Error>, SideEffects),
 }
 
 /// A record that the server has found invalid.
 #[derive(Debug, Clone)]
 pub(super) struct RefusedRecord {
-    /// Its index in the batch.
+    /// The record's index in the batch.
     pub(super) index: u32,
     pub(super) error: Arc<Error>,
 }
@@ -124,8 +124,9 @@ impl Accumulator {
         self.requeue_after(now, key, batch, error);
     }
 
-    /// The partition misses an earlier batch. The batch waits for those before it. If there are none, the missing one
-    /// may never arrive, and the batch may need a new sequence.
+    /// Handles a batch that the partition rejected because earlier sequence numbers are missing. Normally the batch is
+    /// resent unchanged once the earlier batches have completed. If they had already completed, and the batch can never
+    /// be written with its current sequence number, it is resent with a new number.
     fn gap(
         &mut self,
         now: Duration,
@@ -147,7 +148,8 @@ impl Accumulator {
         self.requeue_after(now, key, batch, error);
     }
 
-    /// Sends the batch again with a new sequence. It was not written with the old one and never will be.
+    /// Queues the batch to be resent with a new sequence number. This is safe only if the batch was not written with
+    /// its old number and never will be.
     fn renumber(&mut self, now: Duration, key: PartitionKey, mut batch: Batch, error: Arc<Error>, jitter: f64) {
         let queue = &mut self.queues[key.0];
         queue.back_off(now, &self.config, jitter);
@@ -156,7 +158,7 @@ impl Accumulator {
         self.requeue_after(now, key, batch, error);
     }
 
-    /// Queues the batch again after `error`, unless it has expired.
+    /// Queues the batch for a retry after `error`. If `delivery_timeout` has passed, fails the batch instead.
     fn requeue_after(&mut self, now: Duration, key: PartitionKey, mut batch: Batch, error: Arc<Error>) {
         self.queues[key.0].last_error = Some(Arc::clone(&error));
         batch.last_error = Some(error);
@@ -168,7 +170,7 @@ impl Accumulator {
         self.requeue(key, batch);
     }
 
-    /// Completes an expired batch. If it was never sent, its error is that of the batches before it.
+    /// Fails an expired batch. If the batch was never sent, it reports the error that held up the batches before it.
     pub(super) fn fail_expired(&mut self, key: PartitionKey, batch: Batch) {
         let queue = &self.queues[key.0];
         let earlier =
@@ -182,7 +184,7 @@ impl Accumulator {
         );
     }
 
-    /// Queues a batch at its old position. If its partition has stopped before it, it fails instead.
+    /// Requeues a batch at its original position, or fails it if the partition has stopped at an earlier failed batch.
     fn requeue(&mut self, key: PartitionKey, batch: Batch) {
         let queue = &mut self.queues[key.0];
         if queue.is_behind_stop(&batch) {
@@ -194,7 +196,7 @@ impl Accumulator {
         queue.requeue(batch);
     }
 
-    /// Fails the refused records, and queues the others again.
+    /// Fails the rejected records, and queues the others again.
     fn reject(&mut self, key: PartitionKey, batch: Batch, mut refused: Vec<RefusedRecord>, error: Arc<Error>) {
         let count = batch.deliveries.len();
         refused.retain(|record| record.index < count);
@@ -243,7 +245,7 @@ impl Accumulator {
         }
     }
 
-    /// Fails a record that no server accepts.
+    /// Fails a batch that consists of one record which the server has rejected permanently.
     fn refuse(&mut self, key: PartitionKey, record: Batch, error: Arc<Error>) {
         self.queues[key.0].sequence.refused(record.position());
         self.fail(key, record, error, SideEffects::None);
@@ -255,7 +257,7 @@ impl Accumulator {
         self.complete_failed(key, batch, ProducerError::Failed { error, side_effects });
     }
 
-    /// Completes a failed batch. With `stop_at_failure`, the batches behind it fail, too.
+    /// Completes a failed batch. With `stop_at_failure`, the batches after it fail, too.
     fn complete_failed(&mut self, key: PartitionKey, batch: Batch, error: ProducerError) {
         let position = batch.position();
         self.complete(key, batch, Err(error));
@@ -287,8 +289,8 @@ impl Accumulator {
 
 /// Requests for producer ids.
 impl Accumulator {
-    /// Whether to request a producer id now. The caller then sends the request and calls
-    /// [`Accumulator::producer_id_received`].
+    /// Whether to request a producer id now: a batch is waiting for one, no request for one is in flight, and any retry
+    /// backoff has passed. The caller then sends the request and calls [`Accumulator::producer_id_received`].
     pub(super) fn needs_producer_id(&mut self, now: Duration) -> bool {
         let cache = &mut self.producer_id;
         if cache.is_requested || cache.waiting.is_empty() || cache.retry_at.is_some_and(|at| at > now) {
@@ -302,7 +304,7 @@ impl Accumulator {
         self.producer_id.is_requested
     }
 
-    /// Handles the response to a request for a producer id. After a temporary error there is another request later;
+    /// Handles the response to a request for a producer id. After a transient error there is another request later;
     /// after any other error all waiting batches fail.
     pub(super) fn producer_id_received(
         &mut self,

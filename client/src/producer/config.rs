@@ -10,56 +10,56 @@ use crate::error::Error;
 use crate::partitioner::{KeyHash, Partitioner};
 use crate::produce::Acks;
 
-/// The configuration of a [`Producer`](super::Producer). Defaults are in brackets.
+/// The configuration of a [`Producer`](super::Producer). Defaults are in parentheses.
 #[derive(Debug, Clone)]
 pub struct ProducerConfig {
-    /// The size of a full batch before compression (256 KiB), which is sent at once. The topic's `max.message.bytes` is
-    /// the upper limit.
+    /// The uncompressed size at which a batch is full and is sent immediately (256 KiB). It is capped at the topic's
+    /// `max.message.bytes`.
     pub batch_bytes: usize,
     /// The longest time that a batch waits for more records (5 ms).
     pub linger: Duration,
-    /// The size of the buffer (32 MiB): all records without a result, and 1 KiB for each of their batches. If it is
-    /// full, [`Producer::send`](super::Producer::send) waits.
+    /// The size of the buffer (32 MiB). Every record counts until it is acknowledged or fails, and every batch adds 1
+    /// KiB. [`Producer::send`](super::Producer::send) waits while the buffer is full.
     pub buffer_bytes: usize,
-    /// How long [`Producer::send`](super::Producer::send) waits for space in the buffer and for the topic's partitions
+    /// How long [`Producer::send`](super::Producer::send) waits for space in the buffer and for the topic's metadata
     /// (60 s).
     pub max_block: Duration,
-    /// How long after [`Producer::send`](super::Producer::send) a record is sent and repeated (120 s). Then its
-    /// delivery fails. All records of a batch expire with the first one, so later records have less time: by at most
-    /// `linger`, or by a sixteenth of this if that is longer.
+    /// How long after [`Producer::send`](super::Producer::send) the producer keeps trying to deliver a record (120 s).
+    /// All records in a batch expire with the first one, so a later record can expire early: by at most `linger` or a
+    /// sixteenth of this timeout, whichever is longer.
     pub delivery_timeout: Duration,
-    /// The time limit of one request (30 s).
+    /// The timeout of one request (30 s).
     pub request_timeout: Duration,
-    /// The pause before the first retry (100 ms). It doubles with each further retry …
+    /// The delay before the first retry (100 ms). It doubles with each further retry.
     pub retry_backoff: Duration,
-    /// … up to this (1 s). All pauses vary by up to a fifth.
+    /// The maximum delay between retries (1 s). Every delay varies randomly by up to 20%.
     pub retry_backoff_max: Duration,
-    /// Concurrent requests for one partition (5, which is the maximum for an idempotent producer). If the producer is
-    /// idempotent or this is 1, the records of a partition are written in the order of
-    /// [`Producer::send`](super::Producer::send). Otherwise a batch that is repeated can be overtaken by fewer batches
-    /// than this.
+    /// The maximum number of concurrent requests per partition (5, the most that an idempotent producer allows). If the
+    /// producer is idempotent or the value is 1, a partition's records are written in the order of the
+    /// [`Producer::send`](super::Producer::send) calls. Otherwise up to `max_in_flight - 1` batches can overtake a
+    /// batch that is retried.
     pub max_in_flight: usize,
-    /// Whether each record is written once and in order, even if requests are repeated (`true`). The producer requests
-    /// an id from the cluster, and its batches have sequences, so that partitions recognise duplicates. This needs
-    /// [`Acks::All`] and `resend_in_doubt`; without them it is off, unless it was set with
-    /// [`ProducerBuilder::idempotent`], which is an error then. Servers that do not know producer ids refuse the
-    /// records; set this to `false` for them.
+    /// Whether each record is written once and in order, even if requests are retried (`true`). The producer requests
+    /// an id from the cluster, and its batches carry sequence numbers, so that partitions can detect duplicates.
+    /// Idempotence requires [`Acks::All`] and `resend_in_doubt`. Without them it is turned off, or, if it was enabled
+    /// explicitly with [`ProducerBuilder::idempotent`], building the producer fails. Servers that do not support
+    /// producer ids reject the records; set this to `false` for them.
     ///
     /// Partitions remember a producer for a day after its last batch (`producer.id.expiration.ms`). `delivery_timeout`
     /// should be shorter than that.
     pub idempotent: bool,
-    /// Whether a batch with an unknown outcome is sent again
-    /// (`true`). The outcome is unknown after a timeout, a broken connection or a gateway's error. A producer that is
-    /// not `idempotent` can then write records twice. With `false` it never does: the batch fails with
-    /// [`tidegate_types::SideEffects::Possible`]. Batches that were certainly not written are still repeated until
-    /// `delivery_timeout`. The batches behind a failed one are sent, unless `stop_at_failure` is set.
+    /// Whether a batch with an unknown outcome is sent again (`true`). The outcome is unknown after a timeout, a broken
+    /// connection or a gateway error from a proxy. A producer that is not `idempotent` can then write records twice. If
+    /// this is `false`, there are no duplicates, and the batch instead fails with
+    /// [`tidegate_types::SideEffects::Possible`]. Batches that were certainly not written are still retried until
+    /// `delivery_timeout`. The batches after a failed one are sent, unless `stop_at_failure` is set.
     pub resend_in_doubt: bool,
-    /// Whether a partition stops at its first failed record
-    /// (`false`). The records behind it are not sent: they fail with [`super::ProducerError::Stopped`], like every
-    /// later `send` to the partition until [`Producer::resume`](super::Producer::resume). Records before it are still
-    /// sent, and other partitions continue. With `max_in_flight` 1, the partition then has exactly the records before
-    /// the failed one, and the failed one itself if it has possible side effects. With more requests in flight, records
-    /// behind it may also have been written; their deliveries say so.
+    /// Whether the producer stops sending to a partition after its first failed record (`false`). The records after it
+    /// are not sent: they fail with [`super::ProducerError::Stopped`], like every later `send` to the partition until
+    /// [`Producer::resume`](super::Producer::resume). Records before it are still sent, and other partitions continue.
+    /// With `max_in_flight` 1, the partition then has exactly the records before the failed one, and may have the
+    /// failed record too if its error reports possible side effects. With more requests in flight, records after it may
+    /// also have been written; check each record's delivery result.
     pub stop_at_failure: bool,
     /// The compression of batches (none).
     pub codec: Codec,
@@ -67,7 +67,7 @@ pub struct ProducerConfig {
     pub acks: Acks,
     /// Chooses the partition of records that do not name one ([`KeyHash`]).
     pub partitioner: Arc<dyn Partitioner>,
-    /// The longest time until new partitions of a topic are used (5 minutes).
+    /// How often a topic's metadata is refreshed to discover new partitions (5 minutes).
     pub metadata_max_age: Duration,
 }
 
@@ -94,16 +94,18 @@ impl Default for ProducerConfig {
     }
 }
 
-/// Partitions remember the last five batches of a producer, and hold up to four early ones.
+/// The in-flight limit for idempotent producers. A partition remembers a producer's last five batches, and buffers up
+/// to four that arrive out of order.
 const IN_FLIGHT_MAX: usize = 5;
 
 impl ProducerConfig {
-    /// Whether the other settings allow an idempotent producer.
+    /// Whether `acks` is `All` and `resend_in_doubt` is set, as idempotence requires.
     pub(super) fn may_be_idempotent(&self) -> bool {
         self.acks == Acks::All && self.resend_in_doubt
     }
 
-    /// Refuses settings that cannot work.
+    /// Rejects sizes, limits and timeouts of zero, and settings that contradict each other, such as idempotence without
+    /// `acks=all`.
     pub(super) fn check(&self) -> Result<(), Error> {
         let refuse = |what: &str| Err(Error::Input(format!("a producer needs {what}")));
         if self.batch_bytes == 0 || self.buffer_bytes == 0 {
@@ -113,7 +115,7 @@ impl ProducerConfig {
             return refuse("max_in_flight of at least 1");
         }
         if self.idempotent && !self.may_be_idempotent() {
-            return refuse("acks of all, and resend_in_doubt, to be idempotent");
+            return refuse("acks=all and resend_in_doubt to be idempotent");
         }
         if self.idempotent && self.max_in_flight > IN_FLIGHT_MAX {
             return refuse("max_in_flight of at most 5 to be idempotent");
@@ -177,7 +179,8 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets [`ProducerConfig::idempotent`]. Settings that contradict it are an error then.
+    /// Sets [`ProducerConfig::idempotent`] explicitly. Building the producer then fails if other settings conflict with
+    /// it.
     #[must_use]
     pub fn idempotent(mut self, idempotent: bool) -> Self {
         self.config.idempotent = idempotent;
@@ -185,7 +188,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the whole configuration. `idempotent` is turned off if other settings contradict it.
+    /// Sets the whole configuration. `idempotent` is turned off unless `acks` is `All` and `resend_in_doubt` is set.
     #[must_use]
     pub fn config(mut self, config: ProducerConfig) -> Self {
         self.config = config;

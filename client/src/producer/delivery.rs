@@ -1,4 +1,4 @@
-//! The results of records. The records of a batch share one [`Completion`].
+//! The futures through which callers receive each record's result. The records of a batch share one [`Completion`].
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -44,7 +44,8 @@ impl Future for Delivery {
     }
 }
 
-/// The results of a batch's records, in ranges. There is one range unless the batch was split.
+/// The shared state in which a batch's results are stored for the futures of its records. It holds one result for the
+/// whole batch or, if the batch was split, one for each range of records.
 #[derive(Debug)]
 pub(super) struct Completion {
     partition: u32,
@@ -53,17 +54,17 @@ pub(super) struct Completion {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By index.
+    /// The ranges of the batch's records that have been acknowledged or have failed, sorted by record index.
     completed: Vec<CompletedRange>,
-    /// The number of records without a result.
+    /// The number of the batch's records that have been neither acknowledged nor failed.
     open: u32,
-    /// Waiting deliveries, by index.
+    /// The wakers of the tasks that await a single record's result, by the record's index in the batch.
     wakers: BTreeMap<u32, Waker>,
-    /// Calls that wait for all records.
+    /// The wakers of the tasks that await the results of the whole batch.
     wakers_of_all: Vec<Waker>,
 }
 
-/// The records `[start, end)`, and the offset of the first.
+/// The result for the records with indexes `[start, end)` in a batch: the first record's offset, or an error.
 #[derive(Debug, Clone)]
 struct CompletedRange {
     start: u32,
@@ -80,7 +81,7 @@ impl State {
         Some(range.result.as_ref().map(at).map_err(Clone::clone))
     }
 
-    /// Stores a range. Returns the wakers of those who wait for it.
+    /// Stores the result of a range of records. Returns the wakers of the tasks that wait for it.
     fn complete(&mut self, range: CompletedRange) -> Vec<Waker> {
         let start = range.start;
         let end = range.end;
@@ -101,7 +102,8 @@ impl Completion {
         self.state.lock()
     }
 
-    /// Waits for the results of all records. Returns the first failure by index.
+    /// Returns a future that waits for the results of all records in the batch, and yields the error of the first
+    /// failed record, if any.
     pub(super) fn all(self: &Arc<Self>) -> AllCompleted {
         AllCompleted { completion: Arc::clone(self), waker: None }
     }
@@ -111,7 +113,7 @@ impl Completion {
 #[derive(Debug)]
 pub(super) struct AllCompleted {
     completion: Arc<Completion>,
-    /// The index of its waker, once it has one.
+    /// This future's index in `wakers_of_all`, once it has registered a waker.
     waker: Option<usize>,
 }
 
@@ -134,7 +136,8 @@ impl Future for AllCompleted {
     }
 }
 
-/// The producer's side of the deliveries of a batch. Dropping it completes them with the error `Closed`.
+/// The handle with which the producer resolves the `Delivery` futures of a batch's records. Dropping it fails them with
+/// `Closed`.
 #[derive(Debug)]
 pub(super) struct DeliveryHandle {
     completion: Arc<Completion>,
@@ -178,12 +181,12 @@ impl DeliveryHandle {
         self.end - 1
     }
 
-    /// Fixes the number of records.
+    /// Finalizes the number of records in the batch.
     pub(super) fn seal(&self) {
         self.completion.lock().open = self.end;
     }
 
-    /// Keeps the first `count` records and returns the others.
+    /// Splits the handle when its batch is split: keeps the first `count` records, and returns a handle for the rest.
     pub(super) fn split_off(&mut self, count: u32) -> Self {
         let middle = self.start + count.min(self.len());
         let rest = Self {
@@ -196,7 +199,7 @@ impl DeliveryHandle {
         rest
     }
 
-    /// Completes the deliveries with the offset of the first record, or with an error.
+    /// Resolves the records' `Delivery` futures, given the first record's offset or an error.
     pub(super) fn complete(mut self, result: Result<Option<u64>, ProducerError>) {
         self.complete_once(result);
     }
@@ -259,7 +262,7 @@ mod tests {
         }
     }
 
-    /// A delivery is woken once, when its own record has a result. Those who wait for all records are woken after the
+    /// A delivery is woken once, when its own record has a result. Tasks that wait for all records are woken after the
     /// last one.
     #[test]
     fn wakers() {

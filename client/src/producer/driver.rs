@@ -25,10 +25,10 @@ use crate::transport::call::Call;
 /// The largest `timeout_ms` that servers accept.
 const SERVER_TIMEOUT_MAX: Duration = Duration::from_secs(120);
 
-/// The largest number of invalid records that a server lists.
+/// The maximum number of invalid records that a server lists in one error response.
 const REFUSED_MAX: usize = 1_000;
 
-/// The result of a request.
+/// The outcome of a request that the producer has sent.
 #[derive(Debug)]
 enum Finished {
     Produce(Box<FinishedRequest>),
@@ -109,7 +109,8 @@ async fn sleep_until(at: Option<Instant>) {
     }
 }
 
-/// Completes all records and wakes all senders when the task ends, even after a panic.
+/// A guard that fails the remaining records and wakes all blocked `send` calls when the producer's background task
+/// ends, even after a panic.
 struct CompleteOnDrop(Arc<Shared>);
 
 impl Drop for CompleteOnDrop {
@@ -145,9 +146,9 @@ impl Shared {
         let call = options
             .on(Call::new(Method::POST, path).body(MEDIA_TYPE, body))
             .within(timeout.max(Duration::from_millis(1)));
-        let answer = self.client.router().send_to_leader(&topic, partition, &call).await;
+        let response = self.client.router().send_to_leader(&topic, partition, &call).await;
         let records = Some(u64::from(batch.deliveries.len()));
-        let appended = answer.and_then(|answer| AppendedBatches::read(&answer, self.config.acks, records));
+        let appended = response.and_then(|response| AppendedBatches::read(&response, self.config.acks, records));
         if let Err(Error::Problem(problem)) = &appended
             && matches!(problem.known_code(), Some(ErrorCode::TopicNotFound | ErrorCode::PartitionNotFound))
         {
@@ -178,16 +179,18 @@ async fn encode(body: Body, codec: Codec, producer: Option<ProducerSequence>) ->
     }
 }
 
-/// The `timeout_ms` for the server; `None` if it is the server's default.
+/// Converts the request timeout to the `timeout_ms` parameter of produce requests; `None` if it equals the server's
+/// default.
 pub(super) fn server_timeout(request_timeout: Duration) -> Option<Duration> {
     const SERVER_DEFAULT: Duration = Duration::from_secs(30);
     let timeout = request_timeout.clamp(Duration::from_millis(1), SERVER_TIMEOUT_MAX);
     (timeout != SERVER_DEFAULT).then_some(timeout)
 }
 
-/// What the response means for the batch. `has_sequence` says whether the batch has a sequence.
-fn batch_result(answer: Result<AppendedBatches, Error>, has_sequence: bool) -> BatchResult {
-    let error = match answer {
+/// Classifies a produce response, so that the batch can be completed, retried, split or failed. `has_sequence` is true
+/// if the batch has an idempotent producer's sequence number.
+fn batch_result(response: Result<AppendedBatches, Error>, has_sequence: bool) -> BatchResult {
+    let error = match response {
         Ok(appended) => return BatchResult::Written(appended.base_offset),
         Err(error) => error,
     };
@@ -263,7 +266,7 @@ mod tests {
         Error::Problem(Box::new(problem))
     }
 
-    /// Only temporary errors lead to a retry. Invalid records are found, and possible side effects are kept.
+    /// Only transient errors lead to a retry. Invalid records are found, and possible side effects are kept.
     #[test]
     fn batch_results() {
         let gap = || problem("sequence-gap", 409, &json!({"expected_seq": 5, "received_seq": 7}));
@@ -307,8 +310,8 @@ mod tests {
             batch_result(problem(Problem::FOREIGN, 500, &json!({}))),
             BatchResult::Failed(_, SideEffects::Possible)
         ));
-        let answer = Error::BadResponse { call: String::new(), reason: String::new() };
-        assert!(matches!(batch_result(answer), BatchResult::Failed(_, SideEffects::Possible)));
+        let response = Error::BadResponse { call: String::new(), reason: String::new() };
+        assert!(matches!(batch_result(response), BatchResult::Failed(_, SideEffects::Possible)));
     }
 
     /// If the runtime ends before the driver has the response, the records may have been written.
@@ -319,12 +322,12 @@ mod tests {
         let node = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let body = r#"{"base_offset":7,"last_offset":7,"durability":"fsync"}"#;
-            let answer = format!(
+            let response = format!(
                 "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
             assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
-            stream.write_all(answer.as_bytes()).unwrap();
+            stream.write_all(response.as_bytes()).unwrap();
             stream
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -353,7 +356,7 @@ mod tests {
         assert!((before..=after).contains(&now), "{before:?} {now:?} {after:?}");
     }
 
-    /// Servers get the client's time limit, as far as they accept it.
+    /// The client's timeout is passed to the server, capped at the maximum that servers accept.
     #[test]
     fn timeouts_for_servers() {
         let seconds = Duration::from_secs;

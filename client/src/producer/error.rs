@@ -1,4 +1,4 @@
-//! Errors of the producer. Each says whether the record may have been written.
+//! The producer's error type. Every error reports whether the record may have been written.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use crate::error::Error;
 /// Why a record was not accepted, or has no acknowledgement. The records of a batch share one error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProducerError {
-    /// The buffer was full for `max_block`: records arrive faster than the servers accept them, or no server does.
-    #[error("no room in the producer's buffer for {} ms", .0.as_millis())]
+    /// The buffer stayed full for `max_block`. Records arrive faster than the servers accept them, or no server accepts
+    /// any.
+    #[error("the producer's buffer was full for {} ms; the servers are too slow or unreachable", .0.as_millis())]
     BufferFull(Duration),
     /// The record is larger than the topic accepts. It was not queued.
-    #[error("the record has up to {actual} bytes in a batch, more than the {limit} that the topic takes")]
+    #[error("the record takes up to {actual} bytes in a batch, but the topic's max.message.bytes is {limit}")]
     TooLarge {
-        /// The largest size of a batch with this record only.
+        /// An upper bound on the size of a batch that contains only this record.
         actual: usize,
         /// The topic's `max.message.bytes`.
         limit: usize,
@@ -24,41 +25,38 @@ pub enum ProducerError {
     /// The record is invalid. It was not queued.
     #[error("{0}")]
     Input(String),
-    /// The servers did not return the topic's partitions.
-    #[error("the partitions of topic '{topic}' could not be learned: {reason}")]
-    Unroutable {
-        /// The topic.
-        topic: Arc<str>,
-        /// The error.
-        reason: Arc<Error>,
-    },
+    /// The topic's partition metadata could not be fetched.
+    #[error("cannot look up the partitions of topic '{topic}': {reason}")]
+    Unroutable { topic: Arc<str>, reason: Arc<Error> },
     /// There was no acknowledgement within `delivery_timeout`.
-    #[error("not acknowledged within {} ms{}", .after.as_millis(), .last.as_ref().map(|e| format!(": {e}")).unwrap_or_default())]
+    #[error("the record was not acknowledged within {} ms{}", .after.as_millis(), .last.as_ref().map(|e| format!(": {e}")).unwrap_or_default())]
     Expired {
         /// The value of `delivery_timeout`.
         after: Duration,
         /// Whether one of the requests may have written the record.
         side_effects: SideEffects,
-        /// The last error. If the record was never sent, it is the error of the records before it.
+        /// The last request error before the record expired. If the record was never sent, this is the error that held
+        /// up the earlier records of its partition.
         last: Option<Arc<Error>>,
     },
     /// A request failed with a permanent error.
     #[error("{error}")]
     Failed {
-        /// The error.
         error: Arc<Error>,
         /// Whether this request or an earlier one may have written the record.
         side_effects: SideEffects,
     },
     /// An earlier record of the partition has failed, and the partition has stopped
     /// ([`super::ProducerConfig::stop_at_failure`]) until [`super::Producer::resume`].
-    #[error("partition {partition} of topic '{topic}' has stopped at a record that failed; this one comes after it")]
+    #[error(
+        "partition {partition} of topic '{topic}' is stopped in this producer, because an earlier record failed; \
+         call `Producer::resume` to send to it again"
+    )]
     Stopped {
-        /// The topic.
         topic: Arc<str>,
-        /// The partition.
         partition: u32,
-        /// Whether the record may have been written. This is possible only if it was in flight beside the failed one.
+        /// Whether the record may have been written. This is possible only if it was in flight at the same time as the
+        /// failed record.
         side_effects: SideEffects,
     },
     /// The producer was closed, or its runtime ended, before the record had a result.
@@ -94,7 +92,7 @@ impl ProducerError {
         }
     }
 
-    /// The error of the request behind this error, if there is one.
+    /// The underlying request error, if there is one.
     pub fn cause(&self) -> Option<&Error> {
         match self {
             Self::Unroutable { reason: error, .. } | Self::Failed { error, .. } => Some(error),

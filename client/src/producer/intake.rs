@@ -1,5 +1,5 @@
-//! Accepts records: chooses the partition and adds the record to its open batch, or waits for the topic's route or for
-//! space in the buffer.
+//! Accepts records into the producer: chooses each record's partition and adds the record to an open batch. Waits first
+//! if the topic's metadata is not cached or the buffer is full.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use crate::record::NewRecord;
 use crate::transport::backoff::{backoff, deadline};
 use crate::transport::routing::TopicRoute;
 
-/// The result of one attempt to accept a record.
+/// The result of one attempt to add a record to the producer's buffer.
 #[derive(Debug)]
 pub(super) enum Attempt {
     Accepted(Delivery),
-    /// The topic has no route, or the route does not have the partition.
+    /// The topic's metadata is not cached, or the cached metadata does not list the partition.
     UnknownPartition(Option<Arc<TopicRoute>>),
     BufferFull,
 }
@@ -41,7 +41,8 @@ impl Shared {
         }
     }
 
-    /// Waits until the topic has a route and the buffer has space. Senders get space in the order of their calls.
+    /// Adds a record to the buffer, first waiting for the topic's metadata and for buffer space. Waiting `send` calls
+    /// get space in arrival order.
     async fn accept_waiting(
         self: &Arc<Self>,
         topic: &str,
@@ -59,7 +60,7 @@ impl Shared {
             match self.try_accept(topic, partition, &record, bytes, permit.is_some())? {
                 Attempt::Accepted(delivery) => return Ok(delivery),
                 Attempt::UnknownPartition(route) => {
-                    // Other senders do not wait for this request.
+                    // Release the permit, so that other senders do not wait for this metadata request.
                     permit = None;
                     self.refresh_until(topic, partition, route, deadline, &mut failures).await?;
                 }
@@ -85,7 +86,7 @@ impl Shared {
     ) -> Result<Attempt, ProducerError> {
         let timestamp = record.timestamp.unwrap_or_else(|| self.clock.wall().millis());
         if timestamp < 0 {
-            return Err(ProducerError::Input(format!("the timestamp {timestamp} is before 1970")));
+            return Err(ProducerError::Input(format!("invalid record: the timestamp {timestamp} is before 1970")));
         }
         let mut guard = self.lock();
         let state = &mut *guard;
@@ -115,7 +116,9 @@ impl Shared {
             if partition.is_some() {
                 return Ok(Attempt::UnknownPartition(Some(Arc::clone(&topic.route))));
             }
-            return Err(ProducerError::Input(format!("the partitioner chose partition {chosen} of {partitions}")));
+            return Err(ProducerError::Input(format!(
+                "the partitioner chose partition {chosen} of {partitions}, which does not exist"
+            )));
         }
         let partition = chosen;
         let key = *topic.keys[partition as usize]
@@ -140,8 +143,8 @@ impl Shared {
         Ok(Attempt::Accepted(appended.delivery))
     }
 
-    /// Asks the servers for a topic's route once. After a temporary error it waits before it returns, so that the
-    /// caller can try again.
+    /// Requests a topic's metadata once. After a transient error, backs off before returning, so that the caller can
+    /// retry immediately.
     async fn refresh_until(
         &self,
         topic: &str,
@@ -165,7 +168,7 @@ impl Shared {
                 match partition.filter(|partition| *partition >= partitions) {
                     None => Ok(()),
                     Some(missing) => Err(ProducerError::Input(format!(
-                        "topic '{topic}' has {partitions} partitions, and no partition {missing}"
+                        "topic '{topic}' has {partitions} partitions, so there is no partition {missing}"
                     ))),
                 }
             }
@@ -183,7 +186,8 @@ impl Shared {
         }
     }
 
-    /// Refreshes a topic's route, which may have new partitions. After an error the next batch tries again.
+    /// Refreshes a topic's metadata to discover new partitions. After an error, the next batch triggers another
+    /// refresh.
     async fn refresh(&self, route: Arc<TopicRoute>) {
         let refreshed = self.client.router().refresh(&route.name, Some(&route)).await;
         let mut state = self.lock();
@@ -196,7 +200,8 @@ impl Shared {
     }
 }
 
-/// The right to the next space in the buffer. It passes to the next sender when dropped.
+/// Entitles one waiting `send` call to the next free space in the producer's buffer. Dropping the permit passes it to
+/// the next waiting call.
 struct BufferPermit<'s> {
     _waiting: Waiting<'s>,
     _guard: tokio::sync::MutexGuard<'s, ()>,
@@ -214,7 +219,7 @@ impl<'s> BufferPermit<'s> {
     }
 }
 
-/// Counts a waiting sender until it has accepted its record or was cancelled.
+/// Counts a `send` call as waiting for buffer space until its record is accepted or the call is cancelled.
 struct Waiting<'s>(&'s Shared);
 
 impl Drop for Waiting<'_> {

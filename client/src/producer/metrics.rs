@@ -1,28 +1,26 @@
-//! Metrics of a producer.
+//! The counters and gauges that a producer reports.
 
-/// Counters since the start, and current values.
+/// A snapshot of a producer's metrics. Counters count from the producer's creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ProducerMetrics {
     /// Records that [`super::Producer::send`] has accepted.
     pub records: u64,
-    /// Acknowledged records.
     pub acknowledged_records: u64,
     /// Accepted records that failed, including expired ones.
     pub failed_records: u64,
-    /// Sent requests, including retries. Each has one batch.
+    /// The number of produce requests sent, including retries. Each carries one batch.
     pub requests: u64,
     /// Acknowledged batches.
     pub batches: u64,
     /// Bytes of the acknowledged batches, as sent.
     pub bytes: u64,
-    /// Requests after which the batch was sent again.
+    /// The number of produce requests that failed and were retried.
     pub retries: u64,
-    /// Batches that were split, because they were too large or had an invalid record.
+    /// The number of batches that were split, because the server rejected them as too large or found an invalid record.
     pub splits: u64,
     /// Calls of [`super::Producer::send`] that had to wait for space.
     pub waits_for_room: u64,
-    /// Bytes of the records without a result, and 1 KiB for each of their batches.
+    /// The buffer space in use: records that are not yet acknowledged or failed, plus 1 KiB per batch.
     pub buffered_bytes: usize,
-    /// Requests in flight.
     pub requests_in_flight: usize,
 }

@@ -1,5 +1,5 @@
-//! The producer: collects records into batches, sends them to the partitions' leaders, and repeats requests after
-//! temporary errors.
+//! The producer: collects records into batches, sends them to the partitions' leaders, and retries requests after
+//! transient errors.
 //!
 //! ```no_run
 //! # use tidegate_client::{Client, NewRecord, ProducerError};
@@ -17,23 +17,24 @@
 //!
 //! # Guarantees
 //!
-//! - **Exactly once, within `delivery_timeout`.** A batch is sent until it is acknowledged, fails for good, or expires.
-//!   All attempts have the same bytes, producer id, epoch and sequence, so the partition recognises duplicates. A
-//!   record that failed with side effects `Possible` was written once or not at all. If the caller sends it again, it
-//!   is another record.
+//! - **Exactly once, within `delivery_timeout`.** A batch is sent until it is acknowledged, fails permanently, or
+//!   expires. All attempts have the same bytes, producer id, epoch and sequence, so the partition recognises
+//!   duplicates. A record that failed with side effects `Possible` was written once or not at all. If the caller sends
+//!   it again, it counts as a new record and can be a duplicate.
 //! - **In order.** The records of a partition are written in the order of [`Producer::send`], with up to five requests
-//!   in flight. If a batch fails for good, the batches behind it continue in a new epoch, but only when the outcome of
-//!   all requests in flight is known. There is no order between partitions. Deliveries complete as responses arrive, so
-//!   a later one may complete first.
-//! - Both need servers that support idempotent producers; older ones refuse the records. With `idempotent(false)` a
-//!   batch whose response was lost may be written twice, and records are in order only with `max_in_flight = 1`. With
-//!   `resend_in_doubt(false)` such a batch fails instead, so each record is written at most once.
-//! - With `stop_at_failure(true)` no record behind a failed one is sent to its partition.
-//! - **Bounded memory.** Records count from `send` until their result, and each batch 1 KiB. `send` waits while
-//!   `buffer_bytes` is reached. A growing batch reserves up to twice its size, and a batch that is being encoded exists
-//!   twice, so memory stays below three times the buffer.
-//! - **An invalid record fails alone.** A batch that is too large is split, and a refused record is removed from its
-//!   batch.
+//!   in flight. If a batch fails permanently, the batches after it continue in a new epoch, but only when the outcome
+//!   of all requests in flight is known. There is no order between partitions. Deliveries complete as responses arrive,
+//!   so a later one may complete first.
+//! - Both guarantees need servers that support idempotent producers; older ones reject the records. With
+//!   `idempotent(false)` a batch whose response was lost may be written twice, and records are in order only with
+//!   `max_in_flight = 1`. With `resend_in_doubt(false)` such a batch fails instead, so each record is written at most
+//!   once.
+//! - With `stop_at_failure(true)` no record after a failed one is sent to its partition.
+//! - **Bounded memory.** A record counts towards the buffer from `send` until it completes, and each batch adds 1 KiB.
+//!   `send` waits while `buffer_bytes` is reached. A growing batch reserves up to twice its size, and a batch that is
+//!   being encoded exists twice, so memory stays below three times the buffer.
+//! - **An invalid record does not fail its batch.** A batch that is too large is split, and a rejected record is
+//!   removed from its batch.
 //! - **The producer replaces its id** if the cluster does not know it or another producer has fenced it. Batches that
 //!   may have been written with a fenced id fail with side effects `Possible`.
 //!
@@ -46,7 +47,7 @@
 //! | `batch` | one batch: its records, and its encoded bytes |
 //! | `intake` | accepting records |
 //! | `driver` | the task that sends requests |
-//! | `shared` | what clones and the task have in common |
+//! | `shared` | state shared by the producer's clones and its task |
 //! | `delivery`, `error`, `metrics` | results for callers |
 
 mod accumulator;
@@ -85,7 +86,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::record::NewRecord;
 
-/// Sends records. Clones share their buffer and their task.
+/// Sends records in batches, with automatic retries. Clones share one buffer and one background task.
 ///
 /// If the last clone is dropped without [`Producer::close`], accepted records are still sent while the runtime exists.
 #[derive(Debug, Clone)]
@@ -108,7 +109,7 @@ impl Producer {
     fn start(client: Client, config: ProducerConfig) -> Result<Self, Error> {
         config.check()?;
         let runtime = Runtime::try_current()
-            .map_err(|_| Error::Input("a producer needs a tokio runtime around it".to_owned()))?;
+            .map_err(|_| Error::Input("a producer must be built inside a tokio runtime".to_owned()))?;
         let shared = Arc::new(Shared {
             client,
             server_timeout: driver::server_timeout(config.request_timeout),
@@ -137,10 +138,10 @@ impl Producer {
         self.shared.accept(topic, partition, record).await
     }
 
-    /// Accepts a record for one partition.
+    /// Like `send`, but sends the record to the given partition.
     ///
     /// # Errors
-    /// As [`Producer::send`].
+    /// Same as [`Producer::send`].
     pub async fn send_to(&self, topic: &str, partition: u32, record: NewRecord) -> Result<Delivery, ProducerError> {
         self.shared.accept(topic, Some(partition), record).await
     }
@@ -161,18 +162,18 @@ impl Producer {
         first
     }
 
-    /// Refuses new records, also those of other clones, and flushes.
+    /// Stops accepting records, in all clones of this producer, and flushes.
     ///
     /// # Errors
-    /// As [`Producer::flush`].
+    /// Same as [`Producer::flush`].
     pub async fn close(&self) -> Result<(), ProducerError> {
         self.shared.close();
         self.flush().await
     }
 
-    /// Lets a partition that has stopped at a failed record
-    /// ([`ProducerConfig::stop_at_failure`]) accept records again. Call [`Producer::flush`] before, because records
-    /// that were in flight beside the failed one may still be repeated.
+    /// Lets a partition that has stopped at a failed record ([`ProducerConfig::stop_at_failure`]) accept records again.
+    /// Call [`Producer::flush`] first, because records that were in flight at the same time as the failed one may still
+    /// be retried.
     pub fn resume(&self, topic: &str, partition: u32) {
         self.shared.lock().accumulator.resume(topic, partition);
     }
@@ -182,7 +183,7 @@ impl Producer {
         &self.shared.config
     }
 
-    /// Returns counters and current values.
+    /// Returns a snapshot of the producer's metrics.
     pub fn metrics(&self) -> ProducerMetrics {
         self.shared.lock().accumulator.metrics()
     }

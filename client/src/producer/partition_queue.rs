@@ -22,26 +22,27 @@ pub(super) struct PartitionQueue {
     pub(super) topic: Arc<str>,
     pub(super) partition: u32,
     pub(super) open: Option<OpenBatch>,
-    /// By position, so a batch that is sent again comes before newer ones.
+    /// The batches that accept no more records and wait to be sent. They are sorted oldest first, so that a retried
+    /// batch is sent before newer ones.
     pub(super) sealed: VecDeque<Batch>,
     in_flight: Vec<InFlightBatch>,
-    /// The [`Batch::send_order`] of the next new batch.
+    /// The serial number for the next batch that is sent to this partition for the first time ([`Batch::send_order`]).
     next_order: u64,
-    /// Assigns sequences, if the producer is idempotent.
+    /// Assigns sequence numbers to the partition's batches, if the producer is idempotent.
     pub(super) sequence: Sequence,
-    /// Failures since the last success.
+    /// The number of consecutive failed attempts to send to this partition, which determines the retry backoff.
     failures: u32,
     /// The error of the last failure.
     pub(super) last_error: Option<Arc<Error>>,
-    /// No batch is sent before this time.
+    /// The end of the retry backoff. No batch is sent to the partition before this time.
     retry_at: Option<Duration>,
-    /// The position of the first failed batch, if the partition stops there. No batch behind it is sent.
+    /// The first failed batch, if `stop_at_failure` has stopped the partition. No later batch is sent.
     stopped_at: Option<BatchPosition>,
-    /// Whether the partition waits until fewer requests of all partitions are in flight.
+    /// Whether the partition is blocked by the producer-wide limit on in-flight requests.
     pub(super) waits_for_capacity: bool,
     /// Whether the partition waits for a producer id.
     pub(super) needs_producer_id: bool,
-    /// The partition's entry in the accumulator's timers.
+    /// The time at which the accumulator is scheduled to check this partition next.
     pub(super) timer: Option<Duration>,
 }
 
@@ -70,7 +71,7 @@ impl PartitionQueue {
         self.open.is_none() && self.sealed.is_empty()
     }
 
-    /// When a batch can be sent, has to be sealed, or expires.
+    /// Returns the next time at which one of the partition's batches must be sent, closed or expired.
     pub(super) fn next_wake(&self, config: &ProducerConfig) -> Option<Duration> {
         let oldest =
             self.sealed.front().map(|batch| batch.created).or_else(|| self.open.as_ref().map(|open| open.created))?;
@@ -87,19 +88,21 @@ impl PartitionQueue {
         Some(due.max(self.retry_at.unwrap_or_default()).min(closing).min(expiry))
     }
 
-    /// Whether a batch can be sent now.
+    /// Whether a batch can be sent now: one is closed to new records or has waited for `linger`, any retry backoff has
+    /// passed, and the batches in flight allow another request.
     pub(super) fn is_ready(&self, now: Duration, config: &ProducerConfig) -> bool {
         let is_due = self.open.as_ref().is_some_and(|open| open.created.saturating_add(config.linger) <= now);
         self.may_send(config) && self.retry_at.is_none_or(|at| at <= now) && (is_due || !self.sealed.is_empty())
     }
 
-    /// Prepares the sequence for the next batch. Returns whether a producer id is missing.
+    /// Returns whether the partition's next batch must wait for a producer id. First calls `Sequence::prepare`, which
+    /// starts a new producer epoch after a failed batch or five idle minutes.
     pub(super) fn lacks_producer_id(&mut self, now: Duration) -> bool {
         self.sequence.prepare(now, &self.in_flight, &mut self.sealed)
     }
 
-    /// Takes the next batch to send from a queue that is ready. If only the open batch is left, it is sealed with the
-    /// id from `next_id`.
+    /// Removes and returns the next batch to send; `is_ready` must be true. If only the open batch is left, it is
+    /// closed and gets its id from `next_id`.
     pub(super) fn take_ready(&mut self, config: &ProducerConfig, next_id: impl FnOnce() -> u64) -> Option<Batch> {
         self.retry_at = None;
         let mut batch = self.sealed.pop_front().or_else(|| self.seal(next_id))?;
@@ -117,9 +120,8 @@ impl PartitionQueue {
         Some(batch)
     }
 
-    /// Whether the batches in flight allow another one. A new batch is sent only within
-    /// `max_in_flight` of the oldest one that is not completed, so a batch is overtaken by fewer than `max_in_flight`
-    /// others.
+    /// Whether another batch may be sent, given the batches in flight. For example, with `max_in_flight` 5, batch 15
+    /// must wait until batch 10 is acknowledged or has failed. This limits how many batches can overtake a retry.
     fn may_send(&self, config: &ProducerConfig) -> bool {
         let next = self.sealed.front();
         let is_retry = next.is_some_and(|batch| batch.send_order.is_some());
@@ -134,24 +136,24 @@ impl PartitionQueue {
         self.in_flight.retain(|other| other.position != batch.position());
     }
 
-    /// Seals and removes the open batch.
+    /// Closes the open batch to new records, and removes it from the queue.
     pub(super) fn seal(&mut self, next_id: impl FnOnce() -> u64) -> Option<Batch> {
         self.open.take().map(|open| open.seal(next_id()))
     }
 
-    /// Removes the first batch if it has expired.
+    /// Removes and returns the oldest closed batch if its `delivery_timeout` has passed.
     pub(super) fn take_expired(&mut self, now: Duration, config: &ProducerConfig) -> Option<Batch> {
         let is_expired = |batch: &Batch| batch.created.saturating_add(config.delivery_timeout) <= now;
         if self.sealed.front().is_some_and(is_expired) { self.sealed.pop_front() } else { None }
     }
 
-    /// Inserts a batch at its old position.
+    /// Puts a batch back in the queue for a retry, in its original order.
     pub(super) fn requeue(&mut self, batch: Batch) {
         let at = self.sealed.partition_point(|other| other.position() < batch.position());
         self.sealed.insert(at, batch);
     }
 
-    /// Stops the partition behind the failed batch at `position`. Returns the batches behind it.
+    /// Stops the partition after the failed batch at `position`. Returns the batches after it.
     pub(super) fn stop(&mut self, position: BatchPosition, next_id: impl FnOnce() -> u64) -> Vec<Batch> {
         self.stopped_at = Some(self.stopped_at.map_or(position, |before| before.min(position)));
         if let Some(open) = self.seal(next_id) {
@@ -178,7 +180,7 @@ impl PartitionQueue {
         ProducerError::Stopped { topic: Arc::clone(&self.topic), partition: self.partition, side_effects }
     }
 
-    /// Delays the next request after a temporary error. `jitter` is a random number in `[0, 1)`.
+    /// Delays the next request after a transient error. `jitter` is a random number in `[0, 1)`.
     pub(super) fn back_off(&mut self, now: Duration, config: &ProducerConfig, jitter: f64) {
         // Several requests that fail at the same time count as one failure.
         if self.retry_at.is_none_or(|at| at <= now) {
@@ -188,7 +190,7 @@ impl PartitionQueue {
         }
     }
 
-    /// Delays the next request until `at`, or longer.
+    /// Sends nothing to the partition before `at`. A backoff that already ends later is kept.
     pub(super) fn pause_until(&mut self, at: Duration) {
         self.retry_at = self.retry_at.max(Some(at));
     }

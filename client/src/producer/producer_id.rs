@@ -1,4 +1,4 @@
-//! The producer id that partitions start with, and the partitions that wait for one.
+//! Caches the producer id, and tracks the partitions that are waiting for one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use crate::identity::ProducerIdentity;
 pub(super) struct ProducerIdCache {
     pub(super) current: Option<ProducerIdentity>,
     pub(super) waiting: Vec<PartitionKey>,
-    /// A request for an id is in flight.
+    /// Whether a request for a producer id is in flight.
     pub(super) is_requested: bool,
-    /// No request is sent before this time.
+    /// The earliest time at which a failed request for a producer id is retried.
     pub(super) retry_at: Option<Duration>,
     pub(super) failures: u32,
     /// The error of the last request.
@@ -21,13 +21,14 @@ pub(super) struct ProducerIdCache {
 }
 
 impl ProducerIdCache {
-    /// Returns the current id, unless it is `retired`, which its partition cannot use any more.
+    /// Returns the cached producer id. If it equals `retired`, an id that the calling partition can no longer use,
+    /// clears the cache and returns `None`, so that a new id is requested.
     pub(super) fn get(&mut self, retired: Option<i64>) -> Option<ProducerIdentity> {
         self.current = self.current.filter(|identity| Some(identity.producer_id) != retired);
         self.current
     }
 
-    /// When the next request is due, if a partition waits.
+    /// Returns when to request a producer id again, if a partition is waiting for one.
     pub(super) fn next_wake(&self) -> Option<Duration> {
         self.retry_at.filter(|_| !self.is_requested && !self.waiting.is_empty())
     }

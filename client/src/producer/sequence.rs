@@ -1,28 +1,29 @@
-//! Assigns producer ids, epochs and sequences to the batches of one partition.
+//! Assigns a producer id, epoch and sequence number to each batch of one partition.
 //!
 //! ```text
-//!   epoch 0:  [0..4][5..9][10..14]  [15..19] …      a batch keeps its stamp over all attempts
-//!                     └ fails for good: its sequences are missing, so the partition accepts nothing behind them
-//!   epoch 1:              [0..4]    [5..9]   …      the batches behind it get new stamps
-//!                                                   when the old ones can no longer be written
+//!   epoch 0:  [0..4][5..9][10..14]  [15..19] …      a batch keeps its numbers across retries
+//!                     └ fails permanently: this leaves a gap, so the partition accepts no later batch
+//!   epoch 1:              [0..4]    [5..9]   …      the later batches are renumbered in a new epoch
+//!                                                   once they can no longer be written in the old one
 //! ```
 //!
-//! **A record never has two stamps that may both be written.** A batch gets a new stamp only if it was not written with
-//! the old one and never will be. This holds if no request of the partition is in flight, and one of these is true:
+//! **A batch is renumbered only if it was not written under its old numbers and never will be.** Otherwise it could be
+//! written twice. Renumbering is safe if no request for the partition is in flight, and one of these is true:
 //!
-//! - Every attempt was answered, and none wrote the batch.
-//! - The batch is behind another one of which this is true. A late copy of it finds the gap before it, and later the
-//!   new epoch.
-//! - The partition misses earlier sequences that can no longer arrive: a server has refused one of these records, or
-//!   all were acknowledged and the partition has lost them in a power failure.
+//! - Every attempt received a response, and none wrote the batch.
+//! - The batch follows a batch that meets the first condition. A delayed copy of the later batch is rejected, at first
+//!   because of the sequence gap and later because of the new epoch.
+//! - The partition is missing earlier sequence numbers that can no longer arrive. Either a server rejected one of those
+//!   records, or they were all acknowledged and then lost in a power failure.
 //!
-//! This assumes that a request does not arrive a second time after it was refused, nor after its node has lost power.
+//! This assumes that a request does not arrive a second time after it was rejected, or after its node lost power.
 //!
-//! A batch that may have been written keeps its stamp until it is acknowledged or expires.
+//! A batch that may have been written keeps its numbers until it is acknowledged or expires.
 //!
-//! The first batch of an epoch is sent alone until it is acknowledged. A partition that does not know the producer
-//! accepts any sequence: if the second batch arrived first, the first would be taken for a duplicate. Partitions forget
-//! inactive producers, so a partition without requests starts a new epoch after [`SILENCE_MAX`].
+//! No other batch is sent until the first batch of an epoch is acknowledged, because a partition that does not know the
+//! producer accepts any sequence number. If the second batch arrived first, the first would be rejected as a
+//! gap. Partitions also forget inactive producers, so the producer starts a new epoch for a partition that has
+//! been idle for [`SILENCE_MAX`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -33,30 +34,37 @@ use tidegate_types::{ProducerSequence, SideEffects};
 use super::batch::{Batch, BatchPosition, InFlightBatch};
 use crate::identity::ProducerIdentity;
 
-/// The longest time without acknowledgements within an epoch. By default, partitions remember a producer for a day.
+/// The producer starts a new epoch for a partition after this long without an acknowledgement, because partitions
+/// forget idle producers (after a day, by default).
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Debug, Default)]
 pub(super) struct Sequence {
-    /// The stamp of the next new batch; `None` without a producer id.
+    /// The producer id, epoch and sequence for the next new batch; `None` until there is a producer id.
     next: Option<ProducerSequence>,
-    /// The last producer id that this partition cannot use any more.
+    /// The producer id that this partition most recently gave up, because it was fenced, unknown to the cluster or out
+    /// of epochs.
     retired_id: Option<i64>,
-    /// The time of the last acknowledgement in this epoch. Before the first one, the partition may not know the epoch.
+    /// When a batch of this producer epoch was last acknowledged. While this is `None`, the partition's leader may not
+    /// know the epoch yet.
     acknowledged_at: Option<Duration>,
-    /// The position of the first failed batch of this epoch. Sequences may be missing from there on.
+    /// The first batch that failed in this producer epoch. The sequence numbers that the partition received may have a
+    /// gap from there on.
     first_failed: Option<BatchPosition>,
-    /// The position of the first batch that was certainly not written. Nothing behind it can be written.
+    /// The first batch that failed and was certainly not written. No later batch of this epoch can be written, because
+    /// the partition rejects a gap in the sequence numbers.
     first_unwritten: Option<BatchPosition>,
-    /// The position of the first record that a server has refused. An earlier attempt may still have written it on
+    /// The position of the first record that a server has rejected. An earlier attempt may still have written it on
     /// another server.
     refused: Option<BatchPosition>,
-    /// The producer id cannot be used any more: another producer has its next epoch, or the cluster does not know it.
+    /// Whether the producer id is unusable, because another producer has fenced it or the cluster does not know it.
     is_id_lost: bool,
 }
 
 impl Sequence {
-    /// Whether the batch keeps its stamp.
+    /// Whether a retry of the batch must keep its producer id, epoch and sequence number. This is true of an already
+    /// numbered batch if no earlier batch has failed, or if it may have been written: with new numbers, the partition
+    /// could not detect the duplicate.
     fn keeps(&self, batch: &Batch) -> bool {
         let position = batch.position();
         let is_before = self.first_failed.is_none_or(|failed| position < failed);
@@ -65,7 +73,8 @@ impl Sequence {
         batch.producer.is_some() && (is_before || is_uncertain)
     }
 
-    /// Whether `next` can be sent while other batches are in flight. `None` is the open batch.
+    /// Whether the batch `next` can be sent while other batches are in flight. Pass `None` for the batch that is still
+    /// collecting records.
     pub(super) fn may_send(&self, next: Option<&Batch>, in_flight: &[InFlightBatch]) -> bool {
         if in_flight.is_empty() {
             return true;
@@ -79,10 +88,14 @@ impl Sequence {
         self.acknowledged_at.is_some() && is_in_order
     }
 
-    /// Starts a new epoch if the next batch needs one, and removes the stamps of all sealed batches then. Returns
-    /// whether a producer id is missing.
+    /// Starts a new producer epoch if a batch has failed in the current one, or if the last acknowledgement is at least
+    /// `SILENCE_MAX` old. The waiting batches then get new sequence numbers. Returns whether the partition lacks a
+    /// producer id.
+    ///
+    /// Does nothing and returns `false` while a batch is in flight, or while the next batch must be retried with its
+    /// existing sequence number.
     pub(super) fn prepare(&mut self, now: Duration, in_flight: &[InFlightBatch], sealed: &mut VecDeque<Batch>) -> bool {
-        // The partition would refuse batches in flight after the first one of a new epoch.
+        // Once the partition has seen a new epoch, it rejects any batch of the old epoch that is still in flight.
         if !in_flight.is_empty() || sealed.front().is_some_and(|batch| self.keeps(batch)) {
             return false;
         }
@@ -111,17 +124,18 @@ impl Sequence {
         }
     }
 
-    /// The last producer id that this partition cannot use any more.
+    /// The producer id that this partition most recently gave up, because it was fenced, unknown to the cluster or out
+    /// of epochs.
     pub(super) fn retired_id(&self) -> Option<i64> {
         self.retired_id
     }
 
-    /// Starts with a new producer id.
+    /// Restarts the partition's sequence numbers under a new producer id.
     pub(super) fn begin(&mut self, identity: ProducerIdentity) {
         self.next = Some(ProducerSequence { id: identity.producer_id, epoch: identity.epoch, sequence: 0 });
     }
 
-    /// Returns the stamp of a new batch with `records`.
+    /// Allocates sequence numbers for a new batch of `records` records.
     pub(super) fn take(&mut self, records: u32) -> Option<ProducerSequence> {
         let producer = self.next?;
         self.next = Some(producer.advanced_by(records));
@@ -132,7 +146,8 @@ impl Sequence {
         self.acknowledged_at = Some(now);
     }
 
-    /// The batch at `position` is not sent with its stamp again. `side_effects` says whether it may have been written.
+    /// Notes that the batch at `position` will not be resent with its current sequence number. `side_effects` says
+    /// whether it may have been written.
     pub(super) fn failed(&mut self, position: BatchPosition, side_effects: SideEffects) {
         self.first_failed = first(self.first_failed, position);
         if side_effects == SideEffects::None {
@@ -140,17 +155,17 @@ impl Sequence {
         }
     }
 
-    /// A server has refused the record at `position`.
+    /// Notes that a server has rejected the record at `position`.
     pub(super) fn refused(&mut self, position: BatchPosition) {
         self.refused = first(self.refused, position);
     }
 
-    /// Whether the batch was not written and never will be. Its partition misses earlier sequences, expects `expected`,
-    /// and all earlier batches are completed.
+    /// Whether the batch was not written and never will be. Called when all earlier batches have completed and the
+    /// partition still reports a sequence gap. `expected` is the sequence number that the partition expects.
     pub(super) fn can_never_be_written(&self, batch: &Batch, expected: Option<i32>) -> bool {
         let position = batch.position();
-        // If the partition expects a later sequence, it has started behind this batch. The batches that it has must
-        // keep their stamps.
+        // If the partition expects a higher sequence number, the first batch that it accepted came after this one. The
+        // batches that it already has must not be renumbered.
         let missing =
             expected.zip(batch.producer).and_then(|(expected, producer)| sequences_behind(expected, producer.sequence));
         let is_lost =
@@ -160,7 +175,7 @@ impl Sequence {
             || self.refused.is_some_and(|refused| refused < position)
     }
 
-    /// The producer id cannot be used any more.
+    /// Marks the producer id as unusable.
     pub(super) fn lose_id(&mut self) {
         self.is_id_lost = true;
     }
@@ -196,8 +211,8 @@ mod tests {
         batch
     }
 
-    /// Behind a failed batch that may have been written, uncertain batches keep their stamps. All others get new ones,
-    /// but only when nothing is in flight.
+    /// After a failed batch that may have been written, batches with an unknown outcome keep their sequence numbers.
+    /// All others are renumbered, but only when nothing is in flight.
     #[test]
     fn uncertain_batches_keep_their_sequences() {
         use SideEffects::{None as Certain, Possible};
@@ -240,8 +255,8 @@ mod tests {
         assert_eq!([take(3), take(most - 5), take(4), take(10), take(1)], [0, 3, i32::MAX - 2, 1, 11]);
     }
 
-    /// Behind a gap, a batch can never be written if all its attempts were refused, or if a refused record is missing.
-    /// The latter ends with the epoch.
+    /// After a gap, a batch can never be written if all its attempts were rejected, or if an earlier record of the same
+    /// epoch was rejected.
     #[test]
     fn gap_behind_a_refused_record() {
         use SideEffects::{None as Certain, Possible};
@@ -262,8 +277,8 @@ mod tests {
         assert!(!sequence.can_never_be_written(&batch(7, Possible), None));
     }
 
-    /// If the partition has lost acknowledged records, the batches behind them can never be written. This does not hold
-    /// if the partition has started behind the batch, or if an earlier batch may still arrive.
+    /// If the partition has lost acknowledged records, the batches after them can never be written. This does not hold
+    /// if the partition expects a higher sequence number, or if an earlier batch may still arrive.
     #[test]
     fn gap_of_acknowledged_records() {
         let mut sequence = started(0);
@@ -299,7 +314,7 @@ mod tests {
         assert_eq!(fenced.take(1), Some(ProducerSequence { id: 10, epoch: 0, sequence: 0 }));
     }
 
-    /// A long silence ends the epoch, but not while a batch is in flight.
+    /// A long idle period ends the epoch, but not while a batch is in flight.
     #[test]
     fn silence_ends_the_epoch() {
         let mut sequence = started(0);

@@ -1,4 +1,4 @@
-//! What the clones of a producer and its task have in common.
+//! The state shared by a producer's clones and its background task.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ pub(super) struct Shared {
     pub(super) config: ProducerConfig,
     pub(super) clock: SystemClock,
     pub(super) runtime: Runtime,
-    /// The `timeout_ms` of requests.
+    /// The `timeout_ms` parameter of produce requests; `None` for the server's default.
     pub(super) server_timeout: Option<Duration>,
     pub(super) state: Mutex<State>,
-    /// Wakes the driver.
+    /// Wakes the background task that sends batches.
     pub(super) work: Notify,
-    /// Wakes senders: there may be space, or the producer is closed.
+    /// Wakes blocked `send` calls when buffer space may have been freed, or when the producer is closed.
     pub(super) space: Notify,
-    /// Held by the sender that gets the next space. Others wait for it in order.
+    /// Held by the `send` call that is next in line for buffer space. Other calls queue for it in order.
     pub(super) permit: tokio::sync::Mutex<()>,
 }
 
@@ -37,20 +37,20 @@ impl Shared {
         self.state.lock()
     }
 
-    /// The time since a fixed moment. It includes the time while the machine sleeps, because partitions forget
-    /// producers meanwhile.
+    /// Reads a monotonic clock that keeps running while the machine is suspended, because the servers expire idle
+    /// producers during that time too.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     pub(super) fn now(&self) -> Duration {
         Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).unwrap_or_default()
     }
 
-    /// The time since a fixed moment, without the time while the machine sleeps.
+    /// Reads a monotonic clock that stops while the machine is suspended.
     #[cfg(not(any(target_os = "linux", target_os = "android")))]
     pub(super) fn now(&self) -> Duration {
         tidegate_types::Clock::monotonic(&self.clock)
     }
 
-    /// Refuses new records and sends the open batches.
+    /// Rejects new records and sends the open batches.
     pub(super) fn close(&self) {
         {
             let mut state = self.lock();
@@ -66,20 +66,21 @@ impl Shared {
 pub(super) struct State {
     pub(super) accumulator: Accumulator,
     pub(super) topics: HashMap<Arc<str>, Topic>,
-    /// Senders that wait for space. Later ones wait behind them even if there is space.
+    /// The number of `send` calls that are waiting for buffer space. While any are waiting, new calls queue behind them
+    /// even if there is space.
     pub(super) waiting: usize,
     pub(super) is_closed: bool,
 }
 
-/// A topic that records were sent to.
+/// The producer's cached metadata and partitioning state for one topic.
 #[derive(Debug)]
 pub(super) struct Topic {
     pub(super) route: Arc<TopicRoute>,
     pub(super) keys: Vec<Option<PartitionKey>>,
-    /// The partition of records without a key.
+    /// The sticky partition, to which records without a key currently go.
     pub(super) sticky: u32,
     pub(super) count: u64,
-    /// Its route is being refreshed.
+    /// Whether the topic's metadata is being refreshed.
     pub(super) is_refreshing: bool,
 }
 
@@ -88,7 +89,7 @@ impl State {
         Self { accumulator: Accumulator::new(config.clone()), topics: HashMap::new(), waiting: 0, is_closed: false }
     }
 
-    /// Removes the topic's route. The next record asks the servers again.
+    /// Drops the topic's cached metadata, so that the next `send` fetches it again.
     pub(super) fn forget(&mut self, topic: &str) {
         self.topics.remove(topic);
     }

@@ -1,4 +1,4 @@
-//! Random histories of the accumulator, without idempotence.
+//! Randomized tests of the accumulator for a producer that is not idempotent.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -30,7 +30,7 @@ struct World {
     accepted: u64,
     buffer_bytes: usize,
     max_in_flight: usize,
-    /// Values that the server refuses.
+    /// Values that the server rejects.
     refused: Vec<u64>,
     /// The largest batch that the server accepts, in records.
     records_max: u32,
@@ -77,7 +77,7 @@ impl World {
         Self::with(config, refused, records_max)
     }
 
-    /// A producer that never repeats a batch with an unknown outcome and, if `stops`, stops at a failure.
+    /// A producer that never retries a batch with an unknown outcome and, if `stops`, stops at a failure.
     fn at_most_once(max_in_flight: usize, stops: bool, refused: Vec<u64>, records_max: u32) -> Self {
         let config = ProducerConfig {
             max_in_flight,
@@ -338,7 +338,7 @@ proptest! {
         world.check();
     }
 
-    /// With `stop_at_failure` a partition has all records before the failed batch, none behind it, and all or none of
+    /// With `stop_at_failure` a partition has all records before the failed batch, none after it, and all or none of
     /// that batch. The deliveries say so: first written, then uncertain, then failed records.
     #[test]
     fn a_stop_leaves_a_prefix(
@@ -432,7 +432,7 @@ fn records_expire() {
     );
 }
 
-/// A batch is sent when it is full or after `linger`. The time limit of its request ends with its records.
+/// A batch is sent when it is full or after `linger`. Its request times out when its records expire.
 #[test]
 fn linger() {
     let mut world = world();
@@ -447,7 +447,7 @@ fn linger() {
     assert_eq!(values(&world.in_flight[1].batch), [1, 2, 3, 4, 5]);
 }
 
-/// Only refused records fail, not the others of their batch.
+/// Only rejected records fail, not the others of their batch.
 #[test]
 fn records_fail_alone() {
     let mut world = World::new(1, 100_000, vec![3], 2);

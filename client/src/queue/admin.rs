@@ -1,4 +1,4 @@
-//! Queues from outside: their settings, their records, their dead letters and their positions.
+//! Administration of queues: creating and configuring them, peeking at records, handling dead letters, and seeking.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -12,116 +12,118 @@ use crate::error::Error;
 use crate::record::Record;
 use crate::transport::call::{Call, PAGE_ITEMS};
 
-/// The keys, values and headers of one look, in bytes.
+/// The limit on the total size of the keys, values and headers that one peek returns.
 const PEEK_BYTES: usize = 4 << 20;
 const PEEK_RECORDS_MAX: usize = 1_000;
 
-/// Which records of a queue to look at.
+/// Selects the records that a peek returns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Peek {
-    /// `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`. Without a key, the default is `ready`.
+    /// Returns only records in this delivery state: `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or
+    /// `dead`. If `key` is not set, the default is `ready`.
     pub state: Option<String>,
-    /// With the order `key`: only the open records of this key.
+    /// Returns only the backlog of this record key. The queue must deliver in key order.
     pub key: Option<String>,
-    /// For dead letters: the first offset in their topic.
+    /// When peeking at dead letters, the offset in the dead-letter topic at which to start.
     pub offset: Option<u64>,
-    /// The most records; 100 by default.
+    /// The maximum number of records; 100 by default.
     pub max_records: Option<usize>,
 }
 
-/// An open record or a dead letter.
+/// A record that is still in a queue, or a dead letter, as returned by `Client::peek_queue`.
 #[derive(Debug, Clone)]
 pub struct PeekedRecord {
-    /// Its topic.
     pub topic: String,
-    /// The record. A dead letter has the position of its original.
+    /// The record itself. For a dead letter, the partition and offset are the original record's.
     pub record: Record,
-    /// The same in each delivery.
+    /// An id that stays the same across redeliveries.
     pub id: String,
-    /// As [`Peek::state`].
+    /// The record's delivery state: `ready`, `blocked` (by an earlier record with the same key), `delayed` (until its
+    /// delivery time or retry), `leased` (to a worker), `dead_lettering` (being copied to the dead-letter topic) or
+    /// `dead` (a dead letter).
     pub state: String,
-    /// How often an open record has failed.
+    /// The number of failed deliveries of an unfinished record.
     pub failures: Option<u32>,
-    /// What a worker has said last of an open record.
+    /// The last error that a worker reported for an unfinished record.
     pub error: Option<String>,
-    /// The name of the worker that has it.
+    /// The name of the worker that has leased the record.
     pub worker: Option<String>,
-    /// The end of its delay or backoff, in ms since 1970.
+    /// When the record's delay or backoff ends, in ms since 1970.
     pub due_at: Option<i64>,
-    /// Its offset in the dead-letter topic.
+    /// A dead letter's offset in the dead-letter topic.
     pub dead_letter_offset: Option<u64>,
-    /// All this as the server has written it.
+    /// The record and its delivery state, as the raw JSON that the server returned.
     pub json: Box<RawValue>,
 }
 
-/// Some dead letters, by their offsets in the dead-letter topic.
+/// Selects dead letters by their offsets in the dead-letter topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeadLetters {
-    /// All that are there.
+    /// All current dead letters.
     All,
-    /// All before this offset.
+    /// The dead letters before this offset.
     Before(u64),
-    /// These.
+    /// The dead letters at these offsets.
     At(Vec<u64>),
 }
 
-/// Where a queue is in a partition.
+/// A queue's progress in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePosition {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
-    /// All records from this offset on are unread.
+    /// The first offset that the queue has not read yet.
     pub next_offset: u64,
-    /// The earlier offsets that are not finished, ascending.
+    /// The offset ranges below `next_offset` that the queue has read but not finished processing, in ascending order.
     pub open: Vec<OffsetRange>,
 }
 
 /// Consecutive offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetRange {
-    /// The first one.
+    /// The first offset.
     pub start: u64,
-    /// The one after the last.
+    /// The offset after the last offset in the range.
     pub end: u64,
 }
 
-/// Where a queue goes on.
+/// Where a queue resumes reading after a seek.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueueSeek {
-    /// At the earliest record.
+    /// Resumes at each partition's earliest record.
     Earliest,
-    /// At the end.
+    /// Resumes at the end of each partition.
     Latest,
-    /// At the first record with at least this timestamp, in ms since 1970.
+    /// Resumes at the first record with at least this timestamp, in ms since 1970.
     Timestamp(i64),
-    /// At positions that [`Client::queue_positions`] has returned.
+    /// Resumes at positions that were saved earlier with [`Client::queue_positions`].
     Positions(Vec<QueuePosition>),
 }
 
 impl Client {
-    /// Creates a queue and its dead-letter topic, unless it exists with the given settings. Returns whether it is new.
+    /// Creates a queue and its dead-letter topic. If the queue already exists with these settings, succeeds without a
+    /// change. Returns the queue and whether it was created.
     ///
     /// # Errors
-    /// Problems `queue-differs`, `name-in-use`, `topic-not-found`, `validation-failed`; errors of any call.
+    /// Fails with `queue-differs`, `name-in-use`, `topic-not-found`, `validation-failed`. The common request errors
+    /// also apply.
     pub async fn ensure_queue(&self, name: &str, settings: &QueueSettings) -> Result<(Queue, bool), Error> {
-        let answer = self.send(&Call::new(Method::PUT, ["queues", name]).json(settings)?).await?;
-        Ok((answer.json()?, answer.status == 201))
+        let response = self.send(&Call::new(Method::PUT, ["queues", name]).json(settings)?).await?;
+        Ok((response.json()?, response.status == 201))
     }
 
     /// Changes the given settings of a queue.
     ///
     /// # Errors
-    /// Problems `queue-not-found`, `validation-failed`; errors of any call.
+    /// Fails with `queue-not-found`, `validation-failed`. The common request errors also apply.
     pub async fn alter_queue(&self, name: &str, change: &QueueSettings) -> Result<Queue, Error> {
         self.send(&Call::new(Method::PATCH, ["queues", name]).json(change)?).await?.json()
     }
 
-    /// Lists the queues with their figures.
+    /// Lists the queues with their statistics.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_queues(&self) -> Result<Vec<Queue>, Error> {
         self.pages(|| Call::new(Method::GET, ["queues"]).query("limit", &PAGE_ITEMS)).await
     }
@@ -129,31 +131,32 @@ impl Client {
     /// Describes a queue.
     ///
     /// # Errors
-    /// A problem `queue-not-found`; errors of any call.
+    /// Fails with `queue-not-found`. The common request errors also apply.
     pub async fn describe_queue(&self, name: &str) -> Result<Queue, Error> {
         self.send(&Call::new(Method::GET, ["queues", name])).await?.json()
     }
 
-    /// Deletes a queue. Its topics stay, also that of its dead letters.
+    /// Deletes a queue. Its source topics and its dead-letter topic are kept.
     ///
     /// # Errors
-    /// As [`Client::describe_queue`].
+    /// Same as [`Client::describe_queue`].
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["queues", name])).await.map(drop)
     }
 
-    /// Removes the endpoint and the secret of a queue.
+    /// Removes a queue's push endpoint and signing secret.
     ///
     /// # Errors
-    /// As [`Client::describe_queue`].
+    /// Same as [`Client::describe_queue`].
     pub async fn delete_push(&self, name: &str) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["queues", name, "push"])).await.map(drop)
     }
 
-    /// Returns a new secret for the pushes of a queue. The last one signs too for 24 hours.
+    /// Generates and returns a new signing secret for a queue's pushes. For the next 24 hours, pushes are also signed
+    /// with the previous secret.
     ///
     /// # Errors
-    /// As [`Client::alter_queue`].
+    /// Same as [`Client::alter_queue`].
     pub async fn rotate_push_secret(&self, name: &str) -> Result<String, Error> {
         #[derive(Deserialize)]
         struct Rotated {
@@ -164,18 +167,18 @@ impl Client {
         Ok(rotated.signing_secret)
     }
 
-    /// Lets the server send a signed request without records to the endpoint of a queue.
+    /// Makes the server send a signed test request, without records, to a queue's push endpoint.
     ///
     /// # Errors
-    /// As [`Client::alter_queue`]. A failure of the endpoint is in the result.
+    /// Same as [`Client::alter_queue`]. A failure of the endpoint is reported in the result, not as an error.
     pub async fn test_push(&self, name: &str) -> Result<PushAttempt, Error> {
         self.send(&Call::new(Method::POST, ["queues", name, "push", "test"])).await?.json()
     }
 
-    /// Returns open records or dead letters without leasing them.
+    /// Returns unfinished records or dead letters without leasing them.
     ///
     /// # Errors
-    /// As [`Client::alter_queue`].
+    /// Same as [`Client::alter_queue`].
     pub async fn peek_queue(&self, name: &str, peek: &Peek) -> Result<Vec<PeekedRecord>, Error> {
         #[derive(Deserialize)]
         struct Fields {
@@ -201,18 +204,19 @@ impl Client {
         })
     }
 
-    /// Delivers dead letters again. Returns the number of those that were neither redriven nor discarded before.
+    /// Redrives dead letters, that is, sends them back to the queue for delivery. Returns how many were redriven, not
+    /// counting any that had already been redriven or discarded.
     ///
     /// # Errors
-    /// Problems `queue-not-found`, `offset-out-of-range`; errors of any call.
+    /// Fails with `queue-not-found`, `offset-out-of-range`. The common request errors also apply.
     pub async fn redrive(&self, name: &str, letters: &DeadLetters) -> Result<u64, Error> {
         self.choose(name, "redrive", letters).await
     }
 
-    /// Gives dead letters up. They stay in their topic.
+    /// Marks dead letters as discarded. The records remain in the dead-letter topic.
     ///
     /// # Errors
-    /// As [`Client::redrive`].
+    /// Same as [`Client::redrive`].
     pub async fn discard(&self, name: &str, letters: &DeadLetters) -> Result<u64, Error> {
         self.choose(name, "discard", letters).await
     }
@@ -233,10 +237,10 @@ impl Client {
         Ok(chosen.count)
     }
 
-    /// Returns the offsets that a queue has not finished, also in its dead-letter topic.
+    /// Returns a queue's unfinished offsets in its source topics and its dead-letter topic.
     ///
     /// # Errors
-    /// As [`Client::describe_queue`].
+    /// Same as [`Client::describe_queue`].
     pub async fn queue_positions(&self, name: &str) -> Result<Vec<QueuePosition>, Error> {
         #[derive(Deserialize)]
         struct Found {
@@ -247,10 +251,11 @@ impl Client {
         Ok(found.positions)
     }
 
-    /// Makes a queue forget its open records, and read from elsewhere on. With a `topic`, only in that.
+    /// Moves a queue to a new position, and drops the delivery state of its unfinished records. If `topic` is set, only
+    /// that topic is affected.
     ///
     /// # Errors
-    /// As [`Client::redrive`].
+    /// Same as [`Client::redrive`].
     pub async fn seek_queue(&self, name: &str, to: &QueueSeek, topic: Option<&str>) -> Result<(), Error> {
         let mut body = match to {
             QueueSeek::Earliest => json!({"to": "earliest"}),

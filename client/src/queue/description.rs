@@ -1,68 +1,71 @@
-//! The settings and the figures of a queue.
+//! Types for a queue's settings and statistics.
 
 use serde::{Deserialize, Serialize};
 
-/// The settings of a queue. A field that is `None` has its default in a new queue, and stays as it is in a change.
+/// A queue's settings. A field that is `None` takes its default when a queue is created, and is left unchanged when a
+/// queue is altered.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct QueueSettings {
-    /// The topics that it reads.
+    /// The topics that the queue reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topics: Option<Vec<String>>,
-    /// Where it begins in the topics that are added: `earliest` or `latest`.
+    /// Where the queue starts reading newly added topics: `earliest` or `latest`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// In place of `from`: at the first record with at least this timestamp, in ms since 1970.
+    /// Starts at the first record at or after this timestamp, in ms since 1970. An alternative to `from`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_timestamp: Option<i64>,
-    /// Only records for which this CEL expression is true. It cannot be changed.
+    /// The queue delivers only records for which this CEL expression is true. Cannot be changed later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
-    /// `none`, `key` or `priority`. It cannot be changed.
+    /// The delivery order: `none` (no guarantee), `key` (the records of each key one after another) or `priority`
+    /// (highest priority first). Cannot be changed later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<String>,
-    /// The time that a worker has for a record.
+    /// How long a worker has to process a record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
-    /// The failures after which a record becomes a dead letter; -1 for no limit.
+    /// The number of failed deliveries after which a record becomes a dead letter; -1 for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_deliveries: Option<i32>,
-    /// How long a record waits after a failure.
+    /// How long a failed record waits before it is delivered again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backoff: Option<Backoff>,
-    /// What becomes of expired records: `count` or `dead_letter`.
+    /// What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_expiry: Option<String>,
-    /// The topic for its dead letters. If it is empty, they are only counted.
+    /// The topic that receives dead letters. If the name is empty, dead letters are counted but not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter_topic: Option<String>,
-    /// Whether it delivers nothing.
+    /// Whether delivery is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
-    /// The endpoint that gets its records. It is replaced as a whole.
+    /// The endpoint to which the queue pushes records. Setting it replaces all previous push settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
-    /// The user whose rights its dead letters and pushes need. Naming another user needs `alter` on the cluster.
+    /// The user whose permissions apply to dead-lettering and pushes. Naming another user requires `alter` on the
+    /// cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runs_as: Option<String>,
 }
 
 impl QueueSettings {
-    /// Returns the default settings for these topics.
+    /// Returns the default settings for a queue that reads `topics`.
     pub fn reading(topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { topics: Some(topics.into_iter().map(Into::into).collect()), ..Self::default() }
     }
 }
 
-/// How long a record waits after a failure.
+/// How long a failed record waits before it is delivered again.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Backoff {
-    /// The time after the first failure.
+    /// The delay after the first failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_ms: Option<u64>,
-    /// Each further failure multiplies the time by this.
+    /// Each further failure multiplies the delay by this factor.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub factor: Option<f64>,
-    /// The longest time.
+    /// The maximum delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_ms: Option<u64>,
 }
@@ -70,149 +73,152 @@ pub struct Backoff {
 /// An endpoint to which a queue sends its records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Push {
-    /// Its URL. A description has only its origin unless the caller has `describe_configs` on the queue.
+    /// The endpoint's URL. A caller without `describe_configs` on the queue sees only the URL's origin.
     pub url: String,
-    /// The most requests at a time.
+    /// The maximum number of concurrent requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<u32>,
-    /// The most records in a request.
+    /// The maximum number of records per request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_records: Option<u32>,
-    /// The time for one request.
+    /// The timeout for each request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// `json`, or `raw` for the value of one record.
+    /// The body format: `json`, or `raw` to send a single record's value as the body.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
 }
 
-/// A queue.
+/// A queue with its settings and statistics.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Queue {
-    /// Its name.
     pub name: String,
-    /// Its settings.
     #[serde(flatten)]
     pub settings: QueueSettings,
-    /// The secret that signs its pushes, in the response that has made it.
+    /// The secret with which pushes are signed. Present only in the response to the request that generated it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signing_secret: Option<String>,
-    /// The time of its creation, in ms since 1970.
+    /// When the queue was created, in ms since 1970.
     pub created_at: i64,
-    /// Whether its pushes and dead letters have stopped, because the credential that set them up has ended.
+    /// Whether the queue has stopped pushing records to its endpoint and writing dead letters, because the credential
+    /// that configured these functions is no longer valid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub credential_ended: bool,
-    /// Its figures; `None` after a change, and in a list if its coordinator has not answered.
+    /// The queue's statistics. `None` in the response to a change, and in a listing if the queue's coordinator did not
+    /// respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<QueueStatus>,
 }
 
-/// How far a queue is.
+/// A queue's statistics, including the number of records in each state.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct QueueStatus {
-    /// The offsets that it has not read yet.
+    /// The number of offsets that the queue has not read yet.
     pub unread: u64,
-    /// The records that a worker can get now.
+    /// The number of records that a worker can receive now.
     pub ready: u64,
-    /// The records behind another one of their key.
+    /// The number of records that wait for an earlier record with the same key.
     pub blocked: u64,
-    /// The records that wait for their due time or their backoff.
+    /// The number of records that wait for their scheduled delivery time or their retry backoff.
     pub delayed: u64,
-    /// The records that workers have.
+    /// The number of records that are leased to workers.
     pub leased: u64,
-    /// The records whose dead letters are being written.
+    /// The number of records that are being copied to the dead-letter topic.
     pub dead_lettering: u64,
-    /// The dead letters that are neither redriven nor discarded.
+    /// The number of dead letters that have been neither redriven (sent back for delivery) nor discarded.
     pub dead: u64,
-    /// The records that have ended.
+    /// Counts of finished records, by outcome.
     pub totals: QueueTotals,
-    /// The age of the next ready record.
+    /// The age of the record that a worker would receive next, measured from its timestamp or its scheduled delivery
+    /// time. `None` if no record is ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_ready_seconds: Option<f64>,
-    /// The receives that wait for a record.
+    /// The number of receive requests that are waiting for a record.
     pub waiting_workers: u64,
-    /// The number of Kafka's share consumers.
+    /// The number of Kafka share consumers that read this queue.
     pub share_consumers: u64,
-    /// What has stopped.
+    /// The problems that currently keep the queue from reading, pushing or dead-lettering records.
     pub stalls: Vec<Stall>,
-    /// In a description: the keys with the most open records.
+    /// The record keys with the largest backlogs. Returned by `Client::describe_queue`, but not in a list of queues.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub longest_keys: Option<Vec<LongKey>>,
-    /// In a description: how its pushes fare.
+    /// The state of delivery to the queue's push (webhook) endpoint. Returned by `Client::describe_queue`, but not in a
+    /// list of queues.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<PushStatus>,
 }
 
-/// The records that have ended since a queue was created.
+/// Counts of the records that a queue has finished since it was created, by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueTotals {
-    /// A worker has done them.
+    /// Records that a worker acknowledged.
     pub acknowledged: u64,
-    /// They have become dead letters.
+    /// Records that became dead letters.
     pub dead: u64,
-    /// They have expired.
+    /// The number of records that reached their expiry time before a worker processed them.
     pub expired: u64,
-    /// Compaction has removed them before their delivery.
+    /// Records that compaction removed before they were delivered.
     pub compacted: u64,
-    /// Their topic has deleted them before they were finished.
+    /// Records that were deleted from their topic before they were finished.
     pub lost: u64,
-    /// They were open at a seek.
+    /// Records that were still awaiting delivery or acknowledgement when a seek moved the queue.
     pub skipped: u64,
 }
 
-/// Why a part of a queue's work has stopped.
+/// A problem that keeps a queue from reading, pushing or dead-lettering records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stall {
-    /// `limit`, `state`, `scan`, `dead-letters` or `push`.
+    /// Why the queue has stalled: `limit` (it has reached a limit), `state` (its stored state cannot be read), `scan`
+    /// (a partition cannot be read), `dead-letters` (dead letters cannot be written) or `push` (records cannot be
+    /// pushed to the endpoint).
     pub cause: String,
-    /// A sentence.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
-/// A key with its open records.
+/// A record key with a backlog in a queue: records that have not yet been acknowledged or otherwise finished.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LongKey {
-    /// Its topic.
     pub topic: String,
-    /// The start of the key, as text.
+    /// The record key as text, truncated if it is long.
     pub key: String,
-    /// The number of its open records.
+    /// The number of unfinished records with this key.
     pub records: u64,
-    /// The state of the first one.
+    /// The delivery state of the oldest unfinished record with this key, which the key's later records wait for:
+    /// for example `ready`, `leased` (held by a worker) or `delayed` (waiting for a retry).
     pub state: String,
-    /// How often that has failed.
+    /// The number of failed deliveries of the oldest record in this key's backlog.
     pub failures: u32,
-    /// What a worker has said last.
+    /// The last error that a worker reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// How the pushes of a queue fare.
+/// The state of a queue's push delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushStatus {
-    /// Whether the endpoint gets only probes.
+    /// Whether the circuit breaker is open, so that the endpoint receives only probe requests.
     pub breaker_open: bool,
-    /// The number of requests that may be under way.
+    /// The current limit on concurrent requests to the push endpoint.
     pub window: u32,
-    /// The last requests, the newest first.
+    /// The results of the most recent push requests, newest first.
     pub attempts: Vec<PushAttempt>,
 }
 
-/// One request to an endpoint.
+/// The result of one request to a queue's push (webhook) endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushAttempt {
-    /// When it has begun, in ms since 1970.
+    /// When the request started, in ms since 1970.
     pub time: i64,
-    /// Its `webhook-id`.
+    /// The request's `webhook-id` header.
     pub id: String,
-    /// The number of its records.
+    /// The number of records in the request.
     pub records: u64,
-    /// How long it has taken.
     pub duration_ms: u64,
-    /// The status of the answer.
+    /// The HTTP status of the response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
-    /// Why there was no answer.
+    /// The error, if the push endpoint did not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! Queues: each record of their topics goes to one worker, and comes again until it is acknowledged.
+//! Queues and their workers. A queue delivers each record of its topics to one worker at a time, and redelivers the
+//! record until it is acknowledged.
 //!
 //! ```no_run
 //! use tidegate_client::queue::{QueueSettings, AckType};

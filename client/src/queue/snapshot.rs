@@ -1,4 +1,4 @@
-//! The state of a queue for a backup, and from one.
+//! Requests that export a queue's state for a backup and import it during a restore.
 
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -10,27 +10,25 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::Call;
 
-/// The state of a queue at one moment.
+/// A queue's delivery state at one moment, exported for a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueSnapshot {
-    /// Its partitions.
+    /// The partitions that the snapshot covers.
     pub sources: Vec<SnapshotSource>,
-    /// Opaque texts.
+    /// The encoded state, as opaque strings.
     pub parts: Vec<String>,
 }
 
 /// A partition in a [`QueueSnapshot`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotSource {
-    /// Identifies the partition in the snapshot.
+    /// The number by which the snapshot's encoded data refers to this partition.
     pub index: u32,
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: u32,
     /// Whether the queue writes its dead letters to this partition, or has done so earlier.
     pub dead_letters: bool,
-    /// The lowest offset that is open or unread.
+    /// The lowest offset in this partition that the queue still has to read or finish processing.
     pub first_unfinished_offset: Option<u64>,
 }
 
@@ -38,7 +36,7 @@ impl Client {
     /// Takes a snapshot of a queue.
     ///
     /// # Errors
-    /// As [`Client::describe_queue`]. After a retryable error, call it again.
+    /// Same as [`Client::describe_queue`]. After a retryable error, call it again.
     pub async fn export_queue(&self, name: &str) -> Result<QueueSnapshot, Error> {
         #[derive(Deserialize)]
         struct Part {
@@ -58,11 +56,11 @@ impl Client {
         Ok(QueueSnapshot { sources: first.sources, parts })
     }
 
-    /// Replaces the state of a queue in some partitions of a snapshot. The queue must be paused, unless their topics
-    /// are being restored.
+    /// Restores a queue's state for the partitions in `sources` from a snapshot. Either the queue must be paused, or a
+    /// restore of those partitions' topics must be in progress.
     ///
     /// # Errors
-    /// As [`Client::export_queue`].
+    /// Same as [`Client::export_queue`].
     pub async fn import_queue(&self, name: &str, sources: &[&SnapshotSource], parts: &[String]) -> Result<(), Error> {
         let import_id = RandomState::new().hash_one(name) >> 16;
         let sources = sources.iter().map(|it| json!({"index": it.index, "topic": it.topic, "partition": it.partition}));

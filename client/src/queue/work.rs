@@ -1,4 +1,4 @@
-//! Receiving records, and saying what has become of them.
+//! Requests with which a worker receives records from a queue and acknowledges them.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt::Display;
@@ -17,82 +17,81 @@ use crate::record::{Record, WireRecord};
 use crate::retry;
 use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
-/// The server's default for the keys, values and headers of one receive.
+/// The server's default limit on the total size of the keys, values and headers in one receive response.
 const RECEIVE_BYTES: usize = 1 << 20;
-/// The fields of one record or result besides its content, in bytes.
+/// The bytes allowed in a response for the JSON metadata of each record or acknowledgement result.
 const FIELD_BYTES: usize = 4 << 10;
 
 /// A worker's request for records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receive {
-    /// The most records.
+    /// The maximum number of records to return.
     pub max_records: usize,
     /// The time to wait for a record; at most 55 s.
     pub max_wait: Duration,
-    /// The length of the lease, in place of the queue's.
+    /// How long the received records are reserved for this worker. Overrides the queue's `lease_ms`.
     pub lease: Option<Duration>,
-    /// With the order `key`: the most records of one key. They have to be settled in their order.
+    /// The maximum number of records to return per key, if the queue delivers in key order. The worker must acknowledge
+    /// a key's records in order.
     pub per_key: usize,
-    /// The worker's name, which operators see with its records.
+    /// The worker's name, which operators see next to the records that it has leased.
     pub worker: String,
-    /// Receipts to acknowledge first. This saves a request.
+    /// The receipts of previously received records to acknowledge with this request, which saves a separate request.
     pub ack: Vec<String>,
 }
 
 impl Default for Receive {
-    /// One record, within 25 s.
+    /// Requests one record, and waits up to 25 s for it.
     fn default() -> Self {
         let max_wait = Duration::from_secs(25);
         Self { max_records: 1, max_wait, lease: None, per_key: 1, worker: String::new(), ack: Vec::new() }
     }
 }
 
-/// A record under a lease.
+/// A record that is leased to a worker.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Job {
-    /// Its topic.
     pub topic: String,
-    /// The record.
     pub record: Record,
-    /// The same in each delivery of the record by this queue.
+    /// An id that stays the same each time this queue delivers the record.
     pub id: String,
-    /// What the worker answers with.
+    /// Identifies this delivery. The worker sends it back to acknowledge the record.
     pub receipt: String,
-    /// One more than the record's failures.
+    /// The delivery attempt: the number of earlier failures plus one.
     pub delivery: u32,
 }
 
-/// Records under one lease.
+/// The result of a receive request. All its records share one lease.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Received {
-    /// The records; none if none was ready in time.
+    /// The leased records; empty if no record became ready within the request's `max_wait`.
     pub jobs: Vec<Job>,
-    /// The length of their lease.
+    /// How long the records are reserved for this worker, unless it extends the lease.
     pub lease: Duration,
-    /// One for each receipt of [`Receive::ack`].
+    /// The result of each acknowledgement that was sent in [`Receive::ack`].
     pub outcomes: Vec<Outcome>,
 }
 
-/// What a worker says of a record.
+/// The acknowledgement type with which a worker reports on a leased record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AckType {
-    /// It is done.
+    /// The record was processed successfully.
     Ack,
-    /// It has failed. It returns, or becomes a dead letter after the queue's `max_deliveries`.
+    /// Processing failed. The record is redelivered, or becomes a dead letter after the queue's `max_deliveries`.
     Nack {
-        /// The reason.
+        /// Why processing failed.
         error: String,
-        /// The time until its next delivery, in place of the queue's backoff.
+        /// The delay before the next delivery. Overrides the queue's backoff.
         delay: Option<Duration>,
     },
-    /// It can never succeed, and becomes a dead letter.
+    /// The record can never be processed, and becomes a dead letter.
     Reject {
-        /// The reason.
+        /// Why processing failed.
         error: String,
     },
-    /// It needs more time. Its lease runs from now on.
+    /// The worker needs more time. Its lease on the record restarts now.
     Extend,
-    /// It was not touched. It returns at once, without a failure.
+    /// The worker did not process the record. It is available again immediately, and no failure is counted.
     Release,
 }
 
@@ -102,7 +101,7 @@ impl AckType {
         result.map_or_else(|error| Self::Nack { error: error.to_string(), delay: None }, |_| Self::Ack)
     }
 
-    /// The list of a request that takes it, and its element.
+    /// Returns the name of the request field that lists this type of acknowledgement, and the entry to add to it.
     fn to_json(&self, receipt: &str) -> (&'static str, Value) {
         match self {
             Self::Ack => ("ack", json!(receipt)),
@@ -117,25 +116,25 @@ impl AckType {
     }
 }
 
-/// What a verdict has done. Only [`Outcome::Ok`] has changed something.
+/// The result of an acknowledgement. Any outcome other than [`Outcome::Ok`] means that nothing changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// It has taken effect.
+    /// The acknowledgement took effect.
     Ok,
-    /// The record has ended, as after a repeated acknowledgement.
+    /// The record was already finished, for example by an earlier acknowledgement.
     Finished,
-    /// The lease has ended, and the record is delivered again.
+    /// The worker's lease on the record has ended, and the record will be redelivered.
     LeaseOver,
-    /// Another worker has got the record, or it becomes a dead letter.
+    /// The record has been delivered to another worker, or is being dead-lettered.
     LeaseLost,
-    /// An earlier record of its key is open.
+    /// The acknowledgement was rejected because an earlier record with the same key must be finished first.
     OutOfOrder,
-    /// An open transaction acknowledges the record.
+    /// The record is already being acknowledged by a transaction that is still open.
     InTransaction,
-    /// The text is no receipt of this queue.
+    /// The receipt is not valid for this queue.
     InvalidReceipt,
-    /// An outcome of a newer server.
+    /// An outcome from a newer server that this client does not know.
     #[serde(other)]
     Other,
 }
@@ -147,20 +146,20 @@ struct AckResult {
 }
 
 impl Client {
-    /// Leases the next ready records, and waits if there are none. After a temporary error the call is repeated with
-    /// the same key, so a lost answer costs no delivery.
+    /// Leases the next ready records, waiting if there are none. Transient errors are retried with the same idempotency
+    /// key, so a lost response does not use up a delivery attempt.
     ///
     /// # Errors
-    /// Problems `queue-not-found`, `validation-failed`; errors of any call.
+    /// Fails with `queue-not-found`, `validation-failed`. The common request errors also apply.
     pub async fn receive(&self, queue: &str, request: &Receive) -> Result<Received, Error> {
         read_received(&retry::send(self, &receive_call(queue, request, retry::new_key())?).await?, request)
     }
 
-    /// Gives verdicts on receipts, and returns their outcomes in the same order. The server takes acknowledgements
-    /// first. After a temporary error the call is repeated.
+    /// Sends an acknowledgement for each receipt, and returns the outcomes in the same order. The server applies `Ack`
+    /// before the other types. Transient errors are retried.
     ///
     /// # Errors
-    /// As [`Client::receive`].
+    /// Same as [`Client::receive`].
     pub async fn settle(&self, queue: &str, acks: &[(&str, AckType)]) -> Result<Vec<Outcome>, Error> {
         read_outcomes(&retry::send(self, &settle_call(queue, acks)?).await?, acks)
     }
@@ -181,7 +180,7 @@ pub(super) fn receive_call(queue: &str, request: &Receive, key: String) -> Resul
     Ok(call)
 }
 
-pub(super) fn read_received(answer: &HttpResponse, request: &Receive) -> Result<Received, Error> {
+pub(super) fn read_received(response: &HttpResponse, request: &Receive) -> Result<Received, Error> {
     #[derive(Deserialize)]
     struct Fields {
         id: String,
@@ -194,13 +193,13 @@ pub(super) fn read_received(answer: &HttpResponse, request: &Receive) -> Result<
         results: Vec<AckResult>,
     }
 
-    let Rest { lease_ms, results } = answer.json()?;
+    let Rest { lease_ms, results } = response.json()?;
     if results.len() != request.ack.len() {
-        return Err(answer.unexpected("it does not have the outcome of each receipt"));
+        return Err(response.unexpected("it does not have the outcome of each acknowledgement that was sent"));
     }
     let job = |topic, record, Fields { id, receipt, delivery }, _: &_| Job { topic, record, id, receipt, delivery };
     Ok(Received {
-        jobs: read_records(answer, job)?,
+        jobs: read_records(response, job)?,
         lease: Duration::from_millis(lease_ms),
         outcomes: results.into_iter().map(|result| result.outcome).collect(),
     })
@@ -215,32 +214,32 @@ pub(super) fn settle_call(queue: &str, acks: &[(&str, AckType)]) -> Result<Call,
     Call::new(Method::POST, ["queues", queue, "settle"]).json(&lists)
 }
 
-pub(super) fn read_outcomes(answer: &HttpResponse, acks: &[(&str, AckType)]) -> Result<Vec<Outcome>, Error> {
+pub(super) fn read_outcomes(response: &HttpResponse, acks: &[(&str, AckType)]) -> Result<Vec<Outcome>, Error> {
     #[derive(Deserialize)]
     struct Settled {
         results: Vec<AckResult>,
     }
 
     let mut outcomes = HashMap::<_, VecDeque<_>>::new();
-    let Settled { results } = answer.json()?;
+    let Settled { results } = response.json()?;
     if results.len() != acks.len() {
-        return Err(answer.unexpected("it does not have the outcome of each receipt"));
+        return Err(response.unexpected("it does not have the outcome of each acknowledgement that was sent"));
     }
     for AckResult { receipt, outcome } in results {
         outcomes.entry(receipt).or_default().push_back(outcome);
     }
 
-    // The server repeats only the start of a long text, which is no receipt.
+    // The server truncates an overlong receipt in its response, so the lookup fails. Such a receipt is invalid anyway.
     let mut outcome = |receipt: &str| outcomes.get_mut(receipt)?.pop_front();
     Ok(acks.iter().map(|(receipt, _)| outcome(receipt).unwrap_or(Outcome::InvalidReceipt)).collect())
 }
 
-/// The limit for a response with so many records, whose keys, values and headers have so many bytes.
+/// The size limit for a response with up to `records` records, whose keys, values and headers total `bytes`.
 pub(super) fn records_limit(records: usize, bytes: usize) -> ResponseLimit {
     ResponseLimit::Bytes(records.saturating_mul(FIELD_BYTES).saturating_add(6 * bytes + JSON_RECORD_BYTES))
 }
 
-/// Reads the list `records` of an answer. `item` gets each record with its topic, its further fields and its text.
+/// Parses the `records` list of a response. Calls `item` with each record and its topic, extra fields and raw JSON.
 pub(super) fn read_records<F: DeserializeOwned, T>(
     answer: &HttpResponse,
     item: impl Fn(String, Record, F, &RawValue) -> T,
@@ -251,7 +250,7 @@ pub(super) fn read_records<F: DeserializeOwned, T>(
         records: Vec<&'a RawValue>,
     }
 
-    // A value keeps its bytes only if serde reads it directly, so the further fields take a second pass.
+    // Parse the extra fields separately, because a value keeps its exact bytes only if serde reads it directly.
     let one = |json: &RawValue| {
         let mut wire: WireRecord = serde_json::from_str(json.get())?;
         let topic = wire.topic.take().ok_or_else(|| serde_json::Error::missing_field("topic"))?;

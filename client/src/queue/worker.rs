@@ -1,4 +1,4 @@
-//! A loop that gives each record of a queue to a handler, and keeps its lease meanwhile.
+//! A worker loop that passes each record of a queue to a handler, and extends the lease while the handler runs.
 
 use std::fmt;
 use std::pin::pin;
@@ -17,14 +17,14 @@ use crate::retry;
 use crate::transport::backoff::backoff;
 use crate::transport::call::{Call, HttpResponse};
 
-/// The time that a server has for an answer, besides the wait of a receive.
-const ANSWER_TIME: Duration = Duration::from_secs(15);
+/// The request timeout, not counting the long-poll wait of a receive request.
+const RESPONSE_TIME: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Runs a handler for the records of a queue. Returned by [`Client::queue_worker`].
 ///
-/// Temporary errors are retried without a limit. A record can reach a handler more than once, with the same
+/// Transient errors are retried without a limit. A record can reach a handler more than once, with the same
 /// [`Job::id`].
 #[derive(Clone)]
 #[must_use]
@@ -63,31 +63,31 @@ impl QueueWorker {
         self
     }
 
-    /// Sets the name that operators see with its records.
+    /// Sets the worker's name, which operators see next to the records that it has leased.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.request.worker = name.into();
         self
     }
 
-    /// Sets the length of its leases, in place of the queue's. After a crash, its records return within this time.
+    /// Overrides the queue's lease duration. If the worker crashes, its records return to the queue within this time.
     pub const fn lease(mut self, length: Duration) -> Self {
         self.request.lease = Some(length);
         self
     }
 
-    /// Sets a function that gets each temporary error, for a log.
+    /// Sets a callback that receives each transient error, for example to log it.
     pub fn on_error(mut self, observer: impl Fn(&Error) + Send + Sync + 'static) -> Self {
         self.on_error = Arc::new(observer);
         self
     }
 
-    /// Handles records until `stop`, and then lets the running handlers finish.
+    /// Handles records until `stop` completes, and then lets the running handlers finish.
     ///
-    /// The lease of a record is extended while its handler runs. If the server reports that it has ended, the handler
-    /// is dropped, because another worker may have the record. If this call is dropped, the leases run out.
+    /// The lease of a record is extended while its handler runs. If the server reports that the lease has ended, the
+    /// handler is dropped, because another worker may have the record. If this future is dropped, the leases expire.
     ///
     /// # Errors
-    /// The first permanent error, such as a problem `queue-not-found` or `forbidden`. Other handlers finish first.
+    /// The first permanent error, such as `queue-not-found` or `forbidden`. Other handlers finish first.
     pub async fn run<F>(&self, handler: impl Fn(Job) -> F, stop: impl Future<Output = ()>) -> Result<(), Error>
     where
         F: Future<Output = AckType>,
@@ -116,14 +116,14 @@ impl QueueWorker {
         while !*stopping.borrow() {
             let key = retry::new_key();
             let call = receive_call(&self.queue, &self.request, key.clone())?;
-            let call = call.within(self.request.max_wait + ANSWER_TIME);
+            let call = call.within(self.request.max_wait + RESPONSE_TIME);
             let answer = tokio::select! {
                 biased;
                 _ = stopping.changed() => None,
                 answer = self.send(&call) => Some(answer?),
             };
             let Some(answer) = answer else {
-                // After an error, a lease runs out.
+                // If this fails, the lease expires by itself.
                 let _ = self.give_back(key).await;
                 break;
             };
@@ -144,7 +144,8 @@ impl QueueWorker {
         Ok(())
     }
 
-    /// Returns when the lease has ended.
+    /// Periodically extends the worker's lease on a record. Returns when the server reports that the worker no longer
+    /// holds the lease.
     async fn keep_lease(&self, receipt: &str, length: Duration) -> Result<(), Error> {
         loop {
             sleep(length / 3).await;
@@ -154,11 +155,12 @@ impl QueueWorker {
         }
     }
 
-    /// Releases the record of a receive whose answer was not read. The same key finds its lease.
+    /// Releases any record that a cancelled receive request may have leased. To find the record, resends the request
+    /// with the same idempotency `key`.
     async fn give_back(&self, key: String) -> Result<(), Error> {
         let request = Receive { max_wait: Duration::ZERO, ..self.request.clone() };
-        let answer = self.client.send(&receive_call(&self.queue, &request, key)?.within(PAUSE_MAX)).await?;
-        for job in read_received(&answer, &request)?.jobs {
+        let response = self.client.send(&receive_call(&self.queue, &request, key)?.within(PAUSE_MAX)).await?;
+        for job in read_received(&response, &request)?.jobs {
             self.client.send(&settle_call(&self.queue, &[(&job.receipt, AckType::Release)])?.within(PAUSE_MAX)).await?;
         }
         Ok(())
@@ -166,8 +168,8 @@ impl QueueWorker {
 
     async fn settle(&self, receipt: &str, ack_type: AckType) -> Result<Outcome, Error> {
         let acks = [(receipt, ack_type)];
-        let answer = self.send(&settle_call(&self.queue, &acks)?.within(ANSWER_TIME)).await?;
-        Ok(read_outcomes(&answer, &acks)?.pop().unwrap_or(Outcome::Other))
+        let response = self.send(&settle_call(&self.queue, &acks)?.within(RESPONSE_TIME)).await?;
+        Ok(read_outcomes(&response, &acks)?.pop().unwrap_or(Outcome::Other))
     }
 
     async fn send(&self, call: &Call) -> Result<HttpResponse, Error> {

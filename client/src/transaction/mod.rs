@@ -1,6 +1,7 @@
-//! Transactions: records for several topics and the offsets of a group, committed together or not at all.
+//! Transactions, which atomically commit records to several topics together with a group's offsets.
 //!
-//! These calls are repeated after temporary errors, for the client's time limit and at most five minutes.
+//! These requests are retried after transient errors until the client's timeout has passed, but for at most five
+//! minutes.
 
 mod step;
 
@@ -17,52 +18,55 @@ use crate::error::Error;
 use crate::retry;
 use crate::transport::call::Call;
 
-/// How a transaction begins.
+/// Options for starting a transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TransactionOptions {
-    /// The time until the server aborts it; `None` means the server's default. More than a minute needs a name.
+    /// How long the transaction may stay open before the server aborts it; `None` means the server's default. A timeout
+    /// above one minute requires `name`.
     pub timeout: Option<Duration>,
-    /// The name under which it runs. A name has one transaction at a time.
+    /// The transactional id to use. Each id can have one open transaction at a time.
     pub name: Option<ClaimedName>,
 }
 
-/// A transactional id with the epoch of its holder. Returned by [`Client::claim_transactional_id`].
+/// A transactional id and the producer epoch with which this client may use it. Returned by
+/// [`Client::claim_transactional_id`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClaimedName {
-    /// The name.
     pub transactional_id: String,
-    /// The epoch.
     pub epoch: i64,
 }
 
 /// A committed transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Committed {
-    /// Its id.
     pub transaction_id: String,
-    /// Whether every later read has its records. Otherwise they appear later.
+    /// Whether the records are already visible to every read. If `false`, they become visible later.
     pub visible: bool,
-    /// The weakest durability of its topics: `replicated` or `fsync`.
+    /// The weakest durability among the transaction's topics: `replicated` (in the page cache of all in-sync replicas)
+    /// or `fsync` (synced to disk).
     pub durability: String,
-    /// The result of each part of [`Client::execute`]. After a repeated request it is empty if the server had no
-    /// memory for it.
+    /// The positions of the records written by [`Client::execute`], with one entry for each call that added records to
+    /// the `Step`. After a retry, this is empty if the server lacked the memory to keep the results.
     #[serde(default)]
     pub produced: Vec<ProducedPart>,
 }
 
-/// A long transaction. If it is dropped while it is open, it holds up the readers of its partitions until its timeout.
+/// A transaction that spans several requests. If it is dropped while open, it blocks the readers of its partitions
+/// until it times out.
 #[derive(Debug)]
 #[must_use = "commit or abort the transaction"]
 pub struct Transaction {
     client: Client,
     id: String,
-    /// The number of acknowledged steps.
+    /// The number of steps (write requests) of this transaction that the server has acknowledged.
     steps: u32,
-    /// Whether the server may have one more step.
+    /// Whether the outcome of the transaction's last write request is unknown. If so, the server may have applied
+    /// either `steps` or `steps + 1` write requests.
     has_unclear_step: bool,
 }
 
-/// The body of a begin; with a step, of an `execute`.
+/// The body of a request that begins a transaction. With a `Step` (the writes), it is the body of an `execute` request,
+/// which also commits.
 #[derive(Serialize)]
 struct Begin<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,21 +84,22 @@ impl TransactionOptions {
 }
 
 impl Client {
-    /// Writes and commits a step in one request. All attempts have the same new key, so it is committed at most once.
+    /// Runs a whole transaction in one request: writes the records and offsets in `step`, and commits. All attempts use
+    /// the same generated idempotency key, so the transaction is committed at most once.
     ///
     /// # Errors
-    /// Problems `offset-mismatch`, `offset-changed`, `producer-fenced`, and those of [`Client::produce`]. If
-    /// [`Error::side_effects`] are possible, the whole step may be committed; otherwise nothing is.
+    /// Fails with `offset-mismatch`, `offset-changed`, `producer-fenced`, or an error of [`Client::produce`]. If
+    /// [`Error::side_effects`] is `Possible`, the whole step may have been committed. Otherwise nothing was.
     pub async fn execute(&self, step: &Step, options: &TransactionOptions) -> Result<Committed, Error> {
         self.execute_with_key(&retry::new_key(), step, options).await
     }
 
-    /// As [`Client::execute`], with the caller's `Idempotency-Key`. For ten minutes, the same call of any process of
-    /// this user gets the first result.
+    /// Like [`Client::execute`], but with an `Idempotency-Key` chosen by the caller. For ten minutes, the same request
+    /// from the same user returns the original result, even if another process sends it.
     ///
     /// # Errors
-    /// As [`Client::execute`]; a problem `idempotency-key-reused` if the step or the options differ; [`Error::Input`]
-    /// if the key cannot be the value of a header.
+    /// Same as [`Client::execute`]; `idempotency-key-reused` if the step or the options differ; [`Error::Input`] if the
+    /// key cannot be the value of a header.
     pub async fn execute_with_key(
         &self,
         key: &str,
@@ -102,25 +107,27 @@ impl Client {
         options: &TransactionOptions,
     ) -> Result<Committed, Error> {
         if key.bytes().any(|byte| byte.is_ascii_control()) {
-            return Err(Error::Input("an idempotency key has no control characters".to_owned()));
+            return Err(Error::Input("an idempotency key must not contain control characters".to_owned()));
         }
 
         let mut call = Call::new(Method::POST, ["transactions", "execute"]).json(&options.body(Some(step)))?;
         call.headers.push(("idempotency-key", key.to_owned()));
-        let answer = retry::send(self, &call).await?;
+        let response = retry::send(self, &call).await?;
 
-        let committed: Committed = answer.json()?;
-        let are_results_dropped = committed.produced.is_empty() && answer.headers.contains_key("idempotency-replayed");
+        let committed: Committed = response.json()?;
+        let are_results_dropped =
+            committed.produced.is_empty() && response.headers.contains_key("idempotency-replayed");
         if !are_results_dropped {
-            step.check(&committed.produced, &answer)?;
+            step.check(&committed.produced, &response)?;
         }
         Ok(committed)
     }
 
-    /// Begins a long transaction. If an answer is lost, its empty transaction ends by its timeout.
+    /// Begins a transaction that spans several requests. If a response is lost, the empty transaction that the attempt
+    /// created is left to time out.
     ///
     /// # Errors
-    /// A problem `producer-fenced`; errors of any call.
+    /// Fails with `producer-fenced`. The common request errors also apply.
     pub async fn begin_transaction(&self, options: &TransactionOptions) -> Result<Transaction, Error> {
         #[derive(Deserialize)]
         struct Begun {
@@ -132,10 +139,11 @@ impl Client {
         Ok(Transaction { client: self.clone(), id: begun.transaction_id, steps: 0, has_unclear_step: false })
     }
 
-    /// Becomes the holder of a name. Its open transaction is aborted, and earlier holders get `producer-fenced`.
+    /// Claims a transactional id. This aborts the id's open transaction, and its previous holders get
+    /// `producer-fenced`.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn claim_transactional_id(&self, name: &str) -> Result<ClaimedName, Error> {
         #[derive(Deserialize)]
         struct Claimed {
@@ -149,15 +157,15 @@ impl Client {
 }
 
 impl Transaction {
-    /// The id that lists and descriptions show.
+    /// The id under which the transaction is listed and described.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Writes the next step. No reader gets its records before the commit.
+    /// Adds the records and offsets in `step` to the transaction. No reader gets the records before the commit.
     ///
     /// # Errors
-    /// A problem `transaction-aborted`; else as [`Client::execute`]. If side effects are possible, or if the call is
+    /// Fails with `transaction-aborted`. See also [`Client::execute`]. If side effects are possible, or if the call is
     /// cancelled, write the same step again or abort. A commit fails unless the server has the step.
     pub async fn write(&mut self, step: &Step) -> Result<Vec<ProducedPart>, Error> {
         #[derive(Deserialize)]
@@ -167,32 +175,32 @@ impl Transaction {
 
         let call = Call::new(Method::PUT, ["transactions", &self.id, "steps", &self.steps.to_string()]).json(step)?;
         let was_unclear = std::mem::replace(&mut self.has_unclear_step, true);
-        let answer = retry::send(&self.client, &call).await.inspect_err(|error| {
+        let response = retry::send(&self.client, &call).await.inspect_err(|error| {
             self.has_unclear_step = was_unclear || error.side_effects() == SideEffects::Possible;
         })?;
 
-        let stepped: Stepped = answer.json()?;
-        step.check(&stepped.produced, &answer)?;
+        let stepped: Stepped = response.json()?;
+        step.check(&stepped.produced, &response)?;
         self.steps += 1;
         self.has_unclear_step = false;
         Ok(stepped.produced)
     }
 
-    /// Commits all steps.
+    /// Commits the transaction.
     ///
     /// # Errors
-    /// A problem `transaction-aborted` with its `reason`, or `sequence-gap` if a step is missing; errors of any call.
-    /// If side effects are possible, commit again to learn the outcome.
+    /// Fails with `transaction-aborted` with its `reason`, or `sequence-gap` if a step is missing. The common request
+    /// errors also apply. If side effects are possible, commit again to learn the outcome.
     pub async fn commit(&self) -> Result<Committed, Error> {
         let steps = self.steps + u32::from(self.has_unclear_step);
         let call = Call::new(Method::POST, ["transactions", &self.id, "commit"]).json(&json!({"steps": steps}))?;
         retry::send(&self.client, &call).await?.json()
     }
 
-    /// Aborts the transaction. It may be aborted already.
+    /// Aborts the transaction. Also succeeds if it was already aborted.
     ///
     /// # Errors
-    /// A problem `transaction-committed`; errors of any call.
+    /// Fails with `transaction-committed`. The common request errors also apply.
     pub async fn abort(&self) -> Result<(), Error> {
         retry::send(&self.client, &Call::new(Method::POST, ["transactions", &self.id, "abort"])).await.map(drop)
     }

@@ -1,4 +1,4 @@
-//! What one request of a transaction writes, and its results.
+//! Builds a step, which is everything that one request adds to a transaction, and validates the step's results.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -9,8 +9,9 @@ use crate::produce::RecordPosition;
 use crate::record::NewRecord;
 use crate::transport::call::HttpResponse;
 
-/// Records for any topics, the offsets of one group, and the acknowledgements of one queue. Each call that adds records
-/// is a part. The `pointer` of a problem names a part by its place, such as `/produce/2`.
+/// Everything that one request adds to a transaction: records for any topics, one group's offsets, and one queue's
+/// acknowledgements. Each method call that adds records creates a *part*. In an error, `pointer` identifies a part by
+/// its index, such as `/produce/2`.
 #[derive(Debug, Clone, Default, Serialize)]
 #[must_use]
 pub struct Step {
@@ -32,17 +33,16 @@ struct Part {
     records: Vec<NewRecord>,
 }
 
-/// The result of one part of a [`Step`].
+/// The positions of the records that one `produce` or `produce_at` call added to a [`Step`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducedPart {
-    /// The topic.
     pub topic: String,
     /// The position of each record, in order.
     pub results: Vec<RecordPosition>,
 }
 
 impl Step {
-    /// Returns a step without parts.
+    /// Returns a step with no records, offsets or acknowledgements.
     pub fn new() -> Self {
         Self::default()
     }
@@ -56,8 +56,8 @@ impl Step {
         self
     }
 
-    /// Adds records for one partition, with a condition: no record stands at or after `expected_offset`, and the log
-    /// is not shorter. The server refuses a condition without records.
+    /// Adds records for one partition, on the condition that the log has reached `expected_offset` and has no record at
+    /// or after it. The server rejects the condition if `records` is empty.
     pub fn produce_at(
         mut self,
         topic: &str,
@@ -74,14 +74,14 @@ impl Step {
         self
     }
 
-    /// Sets offsets of a group without members, in place of those of an earlier call.
+    /// Sets the offsets to commit for a group that has no members. Replaces any offsets set earlier in this step.
     pub fn offsets(mut self, group: &str, offsets: &[GroupOffset]) -> Self {
         self.group = Some(json!({"id": group, "offsets": offsets}));
         self
     }
 
-    /// Acknowledges records of a queue, in place of those of an earlier call. The step fails with `lease-lost` if
-    /// another worker has got one of them.
+    /// Sets the queue records to acknowledge, replacing any set earlier in this step. The step fails with `lease-lost`
+    /// if one of the records has been delivered to another worker.
     pub fn acknowledge<'r>(mut self, queue: &str, receipts: impl IntoIterator<Item = &'r str>) -> Self {
         self.queue = Some(json!({"name": queue, "ack": Vec::from_iter(receipts)}));
         self
@@ -91,10 +91,11 @@ impl Step {
         !self.produce.is_empty()
     }
 
-    /// Results that cannot belong to this step are an error, not an acknowledgement.
-    pub(super) fn check(&self, produced: &[ProducedPart], answer: &HttpResponse) -> Result<(), Error> {
+    /// Checks that the response has a partition and offset for each record that was sent, so that an incomplete
+    /// response is not reported as a successful write.
+    pub(super) fn check(&self, produced: &[ProducedPart], response: &HttpResponse) -> Result<(), Error> {
         let sent = self.produce.iter().map(|part| (&part.topic, part.records.len()));
         let is_same = sent.eq(produced.iter().map(|part| (&part.topic, part.results.len())));
-        if is_same { Ok(()) } else { Err(answer.unexpected("it does not have the offset of each record")) }
+        if is_same { Ok(()) } else { Err(response.unexpected("it does not have the offset of each record")) }
     }
 }

@@ -1,4 +1,4 @@
-//! Servers' addresses, and the URLs of calls.
+//! Parses server addresses and builds request URLs.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
@@ -17,7 +17,8 @@ pub(crate) fn parse_server(address: &str) -> Result<Url, Error> {
         Url::parse(&whole).map_err(|error| refuse(&format!("{error}; an address looks like http://127.0.0.1:8080")))?;
     match url.scheme() {
         "http" | "https" if !url.username().is_empty() || url.password().is_some() => Err(refuse(
-            "it has a user name or password, which every list of addresses would show; send a header 'Authorization' instead",
+            "it has a user name or password, which would appear wherever the address is printed; \
+             send a header 'Authorization' instead",
         )),
         "http" | "https" if url.query().is_some() || url.fragment().is_some() => Err(refuse(
             "it has a query or a fragment, which an address cannot have; an address looks like http://127.0.0.1:8080",
@@ -28,12 +29,13 @@ pub(crate) fn parse_server(address: &str) -> Result<Url, Error> {
     }
 }
 
-/// The addresses in a list with commas. A text with a password stays whole, so that no part of that is shown.
+/// Splits a comma-separated list of addresses. A list that may contain a password is not split, because an error
+/// message could then reveal part of the password.
 pub(crate) fn split_servers(list: &str) -> Vec<String> {
     if list.contains('@') { vec![list.to_owned()] } else { list.split(',').map(|it| it.trim().to_owned()).collect() }
 }
 
-/// Replaces what stands before the host, which can be a password.
+/// Masks the user information before the host, because it can contain a password.
 fn without_password(address: &str) -> String {
     let start = address.find("://").map_or(0, |at| at + 3);
     match address.rfind('@') {
@@ -46,9 +48,9 @@ pub(crate) fn is_encrypted(url: &Url) -> bool {
     url.scheme() == "https"
 }
 
-/// Whether a client of `servers` may call `node` directly. Between a client and its servers there can be a proxy: it
-/// encrypts, or has the path prefix. Then requests and their headers must not go past it to an address that a node has
-/// given, unless that is encrypted, too.
+/// Whether a client configured with `servers` may connect directly to the address that a `node` advertises. It may if
+/// all addresses use TLS, or if none does and no configured address has a path prefix. Any other combination suggests a
+/// proxy, which requests and their headers must not bypass.
 pub(crate) fn is_direct(servers: &[Url], node: &Url) -> bool {
     servers
         .iter()
@@ -61,15 +63,18 @@ pub(crate) fn is_loopback(url: &Url) -> bool {
     host == "localhost" || bare.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
 }
 
-/// Refuses segments that URLs cannot carry: `.` and `..` would change the path (RFC 3986, section 5.2.4).
+/// Rejects segments that URLs cannot carry: `.` and `..` would change the path (RFC 3986, section 5.2.4).
 pub(crate) fn check<S: AsRef<str>>(segments: &[S]) -> Result<(), Error> {
     match segments.iter().map(AsRef::as_ref).find(|segment| matches!(*segment, "" | "." | "..")) {
         None => Ok(()),
-        Some(wrong) => Err(Error::Input(format!("'{wrong}' is not a valid name"))),
+        Some(wrong) => {
+            Err(Error::Input(format!("'{wrong}' is not a valid name, because it cannot be part of a URL path")))
+        }
     }
 }
 
-/// Returns the URL of `segments` at a server. [`check`] has accepted the segments.
+/// Builds a request URL from a server's address, the API version and the path `segments`, which must have passed
+/// [`check`].
 pub(crate) fn locate<S: AsRef<str>>(server: &Url, version: Option<&str>, segments: &[S]) -> Url {
     let mut path = server.path().trim_end_matches('/').to_owned();
     for segment in version.into_iter().chain(segments.iter().map(AsRef::as_ref)) {
@@ -88,7 +93,7 @@ mod tests {
 
     use super::*;
 
-    /// Invalid addresses are refused with a reason. `host:port` is a valid address.
+    /// Invalid addresses are rejected with a reason. `host:port` is a valid address.
     #[test]
     fn addresses_are_checked() {
         for bad in [
@@ -118,7 +123,7 @@ mod tests {
         }
     }
 
-    /// An address with a password is refused, and no message shows the password.
+    /// An address with a password is rejected, and no message shows the password.
     #[test]
     fn passwords_are_not_shown() {
         for bad in [
@@ -134,7 +139,7 @@ mod tests {
         }
     }
 
-    /// Requests for a proxy do not go past it.
+    /// Requests that are meant for a proxy do not bypass it.
     #[test]
     fn direct_calls() {
         let is_direct = |servers: &[&str], node: &str| {
@@ -160,7 +165,7 @@ mod tests {
         assert!(!["example.org", "10.0.0.1:1", "[2001:db8::1]:1"].into_iter().any(is_loopback));
     }
 
-    /// Only segments that would change the path are refused.
+    /// Only segments that would change the path are rejected.
     #[test]
     fn misleading_segments_are_refused() {
         for name in ["", ".", ".."] {

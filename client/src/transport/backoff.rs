@@ -1,10 +1,10 @@
-//! Pauses between retries, and deadlines.
+//! Computes deadlines and the exponential backoff between retries.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The longest time that is added to a clock, which could overflow.
+/// The longest duration that is added to the current time. A longer one could overflow.
 const FOREVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 
 /// Returns the time `after` from now, at most 30 years.
@@ -12,8 +12,8 @@ pub(crate) fn deadline(after: Duration) -> Instant {
     Instant::now() + after.min(FOREVER)
 }
 
-/// Returns the pause after `failures` earlier failures in a row: `first` doubled each time, at most `longest`. It
-/// varies by up to a fifth with `jitter`, a random number in `[0, 1)`.
+/// Returns the delay after `failures` earlier consecutive failures: `first`, doubled for each failure and capped at
+/// `longest`. `jitter`, a random number in `[0, 1)`, varies the result by up to 20%.
 pub(crate) fn backoff(first: Duration, longest: Duration, failures: u32, jitter: f64) -> Duration {
     let doubled = first.saturating_mul(1_u32.checked_shl(failures.min(31)).unwrap_or(u32::MAX));
     doubled.min(longest).min(FOREVER).mul_f64(jitter.clamp(0.0, 1.0).mul_add(0.4, 0.8))

@@ -1,4 +1,4 @@
-//! A request without its server, and its response.
+//! Types for an HTTP request, independent of the server that it is sent to, and for its response.
 
 use std::time::Duration;
 
@@ -12,23 +12,24 @@ use tidegate_types::limits::BATCH_HEADER_BYTES;
 
 use crate::error::Error;
 
-/// The limit for responses without records. The description of a topic with 10,000 partitions has 3 MiB.
-pub(crate) const ANSWER_BYTES: usize = 16 << 20;
+/// The size limit for responses without records. Describing a topic with 10,000 partitions takes 3 MiB.
+pub(crate) const RESPONSE_BYTES: usize = 16 << 20;
 
-/// Items in one page of a listing: the server's maximum.
+/// The page size for list requests, which is the largest that the server allows.
 pub(crate) const PAGE_ITEMS: u32 = 1000;
 
 /// The largest accepted response. It depends on what the request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResponseLimit {
-    /// A number of bytes.
+    /// The response body may have at most this many bytes.
     Bytes(usize),
-    /// Stored batches with this number of bytes together, or a single larger batch.
+    /// The response may contain record batches up to this total size, or a single larger batch.
     Batches(usize),
 }
 
 impl ResponseLimit {
-    /// Returns the limit for a response that begins with `start`. The result may change when more bytes are known.
+    /// Returns the size limit for a response whose first bytes are `start`. The limit can grow once the first batch's
+    /// header has arrived, because a single batch may exceed the requested size.
     pub(crate) fn bytes(self, start: &[u8]) -> usize {
         match self {
             Self::Bytes(bytes) => bytes,
@@ -39,10 +40,11 @@ impl ResponseLimit {
     }
 }
 
-/// A request without its server. It has no debug output, because its headers and body can have a password.
+/// An HTTP request that can be sent to any server. It does not implement `Debug`, because its headers and body can
+/// contain a password.
 pub(crate) struct Call {
     pub(crate) method: Method,
-    /// `v1`; `None` for paths outside the versioned API.
+    /// The API version that starts the URL path (`v1`); `None` for paths outside the versioned API.
     pub(crate) version: Option<&'static str>,
     pub(crate) path: Vec<String>,
     pub(crate) query: Vec<(&'static str, String)>,
@@ -59,7 +61,7 @@ pub(crate) struct RequestBody {
 }
 
 impl Call {
-    /// A call to `/v1/` and `path`, without a body.
+    /// A request for `path` under `/v1/`, without a body.
     pub(crate) fn new<S: AsRef<str>>(method: Method, path: impl IntoIterator<Item = S>) -> Self {
         Self {
             method,
@@ -69,11 +71,11 @@ impl Call {
             body: None,
             timeout: None,
             headers: Vec::new(),
-            bound: ResponseLimit::Bytes(ANSWER_BYTES),
+            bound: ResponseLimit::Bytes(RESPONSE_BYTES),
         }
     }
 
-    /// A call to `/name`, outside the versioned API.
+    /// A request for `/name`, outside the versioned API.
     pub(crate) fn unversioned(method: Method, name: &str) -> Self {
         Self { version: None, ..Self::new(method, [name]) }
     }
@@ -100,13 +102,13 @@ impl Call {
         Ok(self.body("application/json", body.into()))
     }
 
-    /// Sets the time limit, instead of the client's.
+    /// Overrides the client's timeout for this request.
     pub(crate) fn within(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Sets the limit for a response with records.
+    /// Sets the size limit for a response that contains records.
     pub(crate) fn bounded(mut self, bound: ResponseLimit) -> Self {
         self.bound = bound;
         self
@@ -140,7 +142,7 @@ impl HttpResponse {
             .map_err(|error| self.unexpected(&self.foreign().unwrap_or_else(|| error.to_string())))
     }
 
-    /// The reason for a response that is not JSON. It probably comes from another kind of server.
+    /// Returns an explanation if the response is not JSON, which suggests that the server is not a Tidegate node.
     fn foreign(&self) -> Option<String> {
         let kind =
             self.headers.get(CONTENT_TYPE).map_or("without a content type", |value| value.to_str().unwrap_or_default());

@@ -6,7 +6,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use crate::error::Error;
 
-/// Headers that the client or HTTP sets for each request by itself.
+/// Headers that callers may not set, because the client or the HTTP layer sets them for each request.
 const RESERVED: [&str; 15] = [
     "accept",
     "accept-encoding",
@@ -33,13 +33,13 @@ impl RequestHeaders {
     /// Sets a header, and replaces one of the same name.
     ///
     /// # Errors
-    /// [`Error::Input`] for an invalid name or value, and for headers that the client sets itself. It does not contain
-    /// the value.
+    /// [`Error::Input`] for an invalid name or value, and for headers that the client sets itself. The error message
+    /// never contains the value.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
         let refuse = |reason: &str| Error::Input(format!("the header '{}' {reason}", name.escape_debug()));
         let parsed = HeaderName::from_bytes(name.as_bytes()).map_err(|_| refuse("has an invalid name"))?;
         if RESERVED.contains(&parsed.as_str()) {
-            return Err(refuse("cannot be set for all requests"));
+            return Err(refuse("cannot be set for all requests, because the client sets it itself"));
         }
         let mut value = HeaderValue::from_bytes(value.trim().as_bytes())
             .map_err(|_| refuse("has a value with control characters"))?;
@@ -51,8 +51,8 @@ impl RequestHeaders {
     /// Sets the header `Authorization` to `Bearer` and a token.
     ///
     /// # Errors
-    /// [`Error::Input`] if the token is empty or has characters other than visible ASCII. It does not contain the
-    /// token.
+    /// [`Error::Input`] if the token is empty or has characters other than visible ASCII. The error message never
+    /// contains the token.
     pub fn set_token(&mut self, token: &str) -> Result<(), Error> {
         self.0.insert(AUTHORIZATION, bearer(token)?);
         Ok(())
@@ -68,7 +68,7 @@ pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
     let is_valid = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
     let value = HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| is_valid);
     let mut value = value
-        .ok_or_else(|| Error::Input("a token has one or more visible ASCII characters, without spaces".to_owned()))?;
+        .ok_or_else(|| Error::Input("a token must be one or more visible ASCII characters, no spaces".to_owned()))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -76,7 +76,7 @@ pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
 /// The value of `Authorization` for a password.
 pub(crate) fn basic(user: &str, password: &str) -> Result<String, Error> {
     if user.contains(':') {
-        return Err(Error::Input("a user's name has no ':'".to_owned()));
+        return Err(Error::Input("a user name must not contain ':'".to_owned()));
     }
     Ok(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
 }
@@ -85,7 +85,7 @@ pub(crate) fn basic(user: &str, password: &str) -> Result<String, Error> {
 mod tests {
     use super::*;
 
-    /// Headers that would break requests are refused. No message contains a value.
+    /// Headers that would break requests are rejected. No message contains a value.
     #[test]
     fn headers_are_checked() {
         let mut headers = RequestHeaders::default();

@@ -1,10 +1,9 @@
-//! Sends requests to the servers of a client and reads their responses.
+//! Sends HTTP requests to a client's servers and reads the responses.
 //!
-//! A request is sent once. If no connection can be made, or a node is out of service, nothing was done, and the next
-//! server is tried. If a server fails otherwise, the call fails, and the next call starts with another server.
+//! If the client cannot connect, or the node is out of service, the request had no effect and the next server is tried.
+//! After any other server failure, the request fails, and the next request starts with another server.
 //!
-//! One response leads to a second request: after a 401, the call is repeated once if the token source has another
-//! token.
+//! The only other retry follows a 401: the request is sent once more if the token source provides a different token.
 
 pub(crate) mod address;
 pub(crate) mod backoff;
@@ -25,30 +24,32 @@ use reqwest::{Response, Url};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use self::address::{is_encrypted, is_loopback, parse_server};
-use self::call::{ANSWER_BYTES, Call, HttpResponse, ResponseLimit};
+use self::call::{Call, HttpResponse, RESPONSE_BYTES, ResponseLimit};
 use self::headers::RequestHeaders;
 use self::tls::Certificates;
 use crate::auth::token_source::{Issued, TokenSource};
 use crate::error::{Error, Problem, RETRY_AFTER_FIELD};
 
 const METADATA_VERSION: &str = "metadata-version";
-/// How long a metadata version is sent on. The address may later belong to a new cluster, which would not reach it.
+/// How long the client keeps sending the highest `Metadata-Version` that it has seen, which makes a node wait until its
+/// own metadata is that recent. The time is limited because a new cluster at the same address might never reach that
+/// version.
 const VERSION_AGE_MAX: Duration = Duration::from_secs(10);
-/// The time limit for a new connection.
+/// The timeout for a new connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most memory that is reserved for a response because of its `Content-Length`.
+/// The maximum number of bytes preallocated for a response on the basis of its `Content-Length`.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
 
-/// Clones share connections, the current server and the metadata version.
+/// The client's HTTP layer. Clones share connections, the current server and the metadata version.
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
     http: reqwest::Client,
     servers: Vec<Url>,
-    /// The index of the server that gets the next call: the last one that answered, or the one behind it if that
-    /// failed.
+    /// The index of the server for the next request. It moves to the next server when the current one fails.
     current: Arc<AtomicUsize>,
     timeout: Duration,
-    /// The highest `Metadata-Version` of a response. A node waits for this version before it answers.
+    /// The highest `Metadata-Version` seen in a response. It is sent with requests, and a node catches up to that
+    /// version before it responds.
     metadata_version: Arc<Mutex<Option<SeenVersion>>>,
     tokens: Option<TokenSource>,
 }
@@ -90,7 +91,7 @@ impl Transport {
         Ok(Self { http, servers, current: Arc::default(), timeout, metadata_version: Arc::default(), tokens: None })
     }
 
-    /// Sets the source of the tokens of all requests.
+    /// Sets the token source that authenticates all requests.
     pub(crate) fn with_tokens(self, tokens: Option<TokenSource>) -> Self {
         Self { tokens, ..self }
     }
@@ -99,7 +100,7 @@ impl Transport {
         self.tokens.as_ref()
     }
 
-    /// Runs `attempt` with the source's token. If that is refused, it runs once more with the next one.
+    /// Runs `attempt` with the current token. If the token is rejected, runs `attempt` once more with a new token.
     async fn with_token<T, F>(&self, call: &Call, attempt: impl Fn(Option<Arc<Issued>>) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -121,7 +122,7 @@ impl Transport {
                     source.discard(&token);
                     refused = Some((token, error));
                 }
-                // A call that waits can outlast a second token as well. The next one may do.
+                // The second token can also expire during a long poll. A retry with a new token may succeed.
                 (Err(Error::Problem(mut problem)), Some(_)) if has_expired(&problem) => {
                     problem.retryable = true;
                     return Err(Error::Problem(problem));
@@ -154,7 +155,7 @@ impl Transport {
         answer
     }
 
-    /// Sends a `call` that asks for another protocol, and returns the connection and its token.
+    /// Sends a protocol upgrade request. Returns the upgraded connection and the token that it used.
     pub(crate) async fn upgrade(&self, call: &Call) -> Result<(reqwest::Upgraded, Option<Arc<Issued>>), Error> {
         self.with_token(call, |token| async move { Ok((self.upgrade_once(call, token.as_deref()).await?, token)) })
             .await
@@ -169,7 +170,7 @@ impl Transport {
             Ok(response) => self
                 .read(call, response)
                 .await
-                .map_or_else(|error| error, |answer| answer.unexpected("it is no upgrade")),
+                .map_or_else(|error| error, |answer| answer.unexpected("it is not a protocol upgrade")),
             Err(error) => error,
         };
         if is_server_failure(&error) {
@@ -213,7 +214,7 @@ impl Transport {
         answer
     }
 
-    /// Lets the next call start with another server than `server`; `None` means the current one.
+    /// Makes the next request start with a server other than `server`; `None` means the current server.
     pub(crate) fn skip_server(&self, server: Option<&Url>) {
         let index = match server {
             None => Some(self.current.load(Ordering::Relaxed)),
@@ -222,7 +223,6 @@ impl Transport {
         index.into_iter().for_each(|index| self.skip(index));
     }
 
-    /// The time limit of `call`.
     pub(crate) fn timeout_of(&self, call: &Call) -> Duration {
         call.timeout.unwrap_or(self.timeout)
     }
@@ -232,7 +232,8 @@ impl Transport {
         &self.servers
     }
 
-    /// Makes the server behind `index` the current one, unless another call has changed it already.
+    /// Makes later requests use the server after the failed one at `index`. Does nothing if another request has already
+    /// switched servers.
     fn skip(&self, index: usize) {
         let next = (index + 1) % self.servers.len();
         let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -248,7 +249,7 @@ impl Transport {
                 .filter(|known| known.version > version)
                 .or(Some(SeenVersion { version, arrived: Instant::now() }));
         }
-        let limit = if is_success { call.bound } else { ResponseLimit::Bytes(ANSWER_BYTES) };
+        let limit = if is_success { call.bound } else { ResponseLimit::Bytes(RESPONSE_BYTES) };
         let body = self.read_body(call, response, limit).await?;
         if is_success {
             return Ok(HttpResponse { call: call.describe(), status, headers, body });
@@ -259,7 +260,8 @@ impl Transport {
         let location = headers.get(LOCATION).and_then(|value| value.to_str().ok());
         let mut problem = problem.unwrap_or_else(|| Problem::foreign(status, location));
         problem.status.get_or_insert(status);
-        // A 503 always asks for a second. A client that waited that long would find a new leader late.
+        // Honour `Retry-After` only for 429. A 503 always asks for one second, and waiting that long would delay
+        // finding a new leader.
         if let Some(seconds) = headers
             .get(RETRY_AFTER)
             .filter(|_| status == 429)
@@ -283,7 +285,7 @@ impl Transport {
             if body.len() > limit {
                 return Err(Error::BadResponse {
                     call: call.describe(),
-                    reason: format!("it has more than the {limit} bytes that the answer to this call can have"),
+                    reason: format!("it has more than the {limit} bytes allowed for this request"),
                 });
             }
         }
@@ -358,7 +360,7 @@ impl Transport {
     }
 }
 
-/// Whether another server may answer although this one, or a gateway before it, failed.
+/// Whether the error is a timeout, a broken connection or status 502 to 504, after which another server might succeed.
 fn is_server_failure(error: &Error) -> bool {
     match error {
         Error::Timeout(_) | Error::Broken(_) => true,
@@ -375,13 +377,14 @@ fn has_expired(problem: &Problem) -> bool {
     problem.status == Some(401) && problem.extras.get("reason").is_some_and(|reason| reason == "expired")
 }
 
-/// Whether a node has refused a call unread, as it does during a restart.
+/// Whether the node rejected the request without side effects because it is starting or draining, or because its node
+/// lease (the quorum's permission to serve clients) has expired.
 fn is_out_of_service(error: &Error) -> bool {
     let code = error.problem().filter(|_| error.side_effects() == SideEffects::None).and_then(Problem::known_code);
     matches!(code, Some(ErrorCode::Starting | ErrorCode::Draining | ErrorCode::NodeLeaseExpired))
 }
 
-/// The error with all its causes.
+/// Formats the error with its whole chain of causes.
 pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -393,7 +396,7 @@ pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// The last cause. If a connection fails, the errors around it add nothing.
+/// Formats only the root cause. For a failed connection, the wrapping errors add no information.
 fn innermost(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {

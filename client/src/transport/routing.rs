@@ -1,14 +1,14 @@
-//! Finds the leader of each partition: from the descriptions of the topic and the nodes, which are kept until they
-//! prove wrong.
+//! Routes requests to partition leaders. A topic's *route* lists its leaders' addresses. It is built from the topic and
+//! node descriptions, and cached until it proves stale.
 //!
 //! ```text
 //!   leader known  ──> the leader's address ──(no connection, not-leader)──> refresh ──> the new leader, or any server
-//!        │                  └──(no answer, broken, a gateway's error)──> the call fails; the next call refreshes first
+//!        │                  └──(timeout, broken connection, 502-504)──> the request fails; the next refreshes first
 //!   one node, or leader unknown ────────────────────────────────────────────────────> any server
 //! ```
 //!
-//! A cluster of one node is always called at the address that the caller has configured, not at the one that the node
-//! advertises. The same holds if there can be a proxy in between: [`is_direct`].
+//! Requests to a single-node cluster always go to the configured address, not to the address that the node advertises.
+//! The same applies if there may be a proxy in between; see [`is_direct`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,26 +28,27 @@ use crate::admin::description::{NodeDescription, TopicDescription};
 use crate::error::Error;
 use crate::transport::Transport;
 
-/// A route younger than this is not refreshed.
+/// The minimum interval between two refreshes of a topic's cached leaders.
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
-/// The time that a server has to describe a topic while others can still be asked. The last one has the time limit of a
-/// call.
+/// The timeout for describing a topic while there are other servers left to try. The last server gets the full request
+/// timeout.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long reads go to the leader after a follower has failed.
+/// How long reads go to the leader after a read from a follower replica in the client's rack has failed.
 const AVOID_TIME: Duration = Duration::from_secs(300);
 
 /// The leaders of a topic's partitions.
 #[derive(Debug)]
 pub(crate) struct TopicRoute {
     pub(crate) name: Arc<str>,
-    /// The leader's address by partition; `None` means any server.
+    /// The address of each partition's leader. With `None`, the partition's requests go to any configured server.
     leaders: Vec<Option<Url>>,
-    /// The address of an in-sync follower in the client's rack, for the partitions whose leader is elsewhere.
+    /// The address of an in-sync follower in the client's rack, for each partition whose leader is not in that rack.
     followers: HashMap<u32, Url>,
     /// The topic's `max.message.bytes`.
     pub(crate) max_batch_bytes: usize,
     pub(crate) learned: Instant,
-    /// A leader has not answered, so the route may be old.
+    /// Whether the cached leaders may be stale, because a leader failed to respond. The next request then refreshes
+    /// them.
     is_doubtful: AtomicBool,
 }
 
@@ -70,7 +71,7 @@ impl TopicRoute {
     ) -> Self {
         let mut nodes = HashMap::new();
         if cluster.len() > 1 {
-            // Calls to a node without a usable address go to any server.
+            // Requests for a node without a usable address go to any server.
             let address =
                 |node: &NodeDescription| parse_server(&node.client_address).ok().filter(|url| is_direct(servers, url));
             nodes.extend(cluster.iter().filter_map(|node| Some((node.node_id, address(node)?))));
@@ -95,15 +96,16 @@ impl TopicRoute {
     }
 }
 
-/// Sends calls to partitions' leaders, and keeps the routes of all topics that were used.
+/// Sends requests to partition leaders, and caches the leaders' addresses for every topic that has been used.
 #[derive(Debug)]
 pub(crate) struct Router {
     transport: Transport,
     rack: Option<String>,
-    /// When each follower has last failed.
+    /// When a read from each follower last failed. Reads avoid that follower for `AVOID_TIME` afterwards.
     avoided: Mutex<HashMap<Url, Instant>>,
     topics: RwLock<HashMap<Arc<str>, Arc<TopicRoute>>>,
-    /// Held during a refresh. Others wait for its result instead of sending the same requests.
+    /// A lock held while topic metadata is refreshed, so that concurrent callers wait for the result instead of sending
+    /// the same requests.
     refreshing: tokio::sync::Mutex<()>,
 }
 
@@ -130,7 +132,7 @@ impl Router {
         self.topics.write().remove(topic);
     }
 
-    /// Returns the topic's route. The servers are asked only if it is not known.
+    /// Returns the topic's partition leaders from the cache, or fetches them if they are not cached.
     pub(crate) async fn route(&self, topic: &str) -> Result<Arc<TopicRoute>, Error> {
         match self.known(topic) {
             Some(route) => Ok(route),
@@ -138,7 +140,8 @@ impl Router {
         }
     }
 
-    /// Asks the servers for the topic's route, unless there is a newer one than `old` already.
+    /// Fetches the topic's partition leaders to replace the stale cache entry `old`. If another request has already
+    /// replaced that entry, returns the cached leaders instead.
     pub(crate) async fn refresh(&self, topic: &str, old: Option<&Arc<TopicRoute>>) -> Result<Arc<TopicRoute>, Error> {
         self.refresh_within(topic, old, Duration::MAX).await
     }
@@ -177,7 +180,7 @@ impl Router {
         };
         let is_numbered = (0_u32..).zip(&described.partitions).all(|(index, partition)| partition.partition == index);
         if described.partitions.is_empty() || !is_numbered {
-            let reason = "a topic without partitions, or with some that are not numbered from 0 on";
+            let reason = "the topic has no partitions, or they are not numbered consecutively from 0";
             return Err(Error::BadResponse { call: format!("GET /v1/topics/{topic}"), reason: reason.to_owned() });
         }
         let name: Arc<str> = old.map_or_else(|| topic.into(), |old| Arc::clone(&old.name));
@@ -187,7 +190,7 @@ impl Router {
         Ok(route)
     }
 
-    /// Asks one server after the other for the descriptions of the topic and the nodes, until one answers.
+    /// Asks one server after the other for the descriptions of the topic and the nodes, until one responds.
     async fn describe_anywhere(
         &self,
         topic: &str,
@@ -213,16 +216,16 @@ impl Router {
             call.within(limit)
         };
         let described = self.transport.send(&limited(Call::new(Method::GET, ["topics", topic]))).await?.json()?;
-        // Every valid credential may list the nodes. The cluster's description needs an ACL.
+        // List the nodes, which any valid credential may do. Describing the cluster would require an ACL.
         let nodes: Page<_> = self.transport.send(&limited(Call::new(Method::GET, ["nodes"]))).await?.json()?;
         Ok((described, nodes.items))
     }
 
-    /// Sends `call` to the partition's leader, or to any server if the leader is not known.
+    /// Sends `call` to the partition's leader, or to any server if the leader is unknown.
     ///
-    /// If the leader cannot be reached or leads no more, nothing was done, and the call is sent once more to the new
-    /// leader. If the leader does not answer, the call fails, and the next call refreshes the route first. All this
-    /// stays within the time limit of the call.
+    /// If the node is unreachable or no longer the leader, the request had no effect and is sent once more, to the new
+    /// leader. If the leader does not respond, the request fails, and the next request refreshes the route first. The
+    /// request's timeout covers all these steps.
     pub(crate) async fn send_to_leader(&self, topic: &str, partition: u32, call: &Call) -> Result<HttpResponse, Error> {
         let limit = self.transport.timeout_of(call);
         let end = deadline(limit);
@@ -253,7 +256,8 @@ impl Router {
         self.send_until(end, server, call).await
     }
 
-    /// Sends a read to the follower in the client's rack, or else to the leader.
+    /// Sends a read to the partition's follower replica in the client's rack. Uses the leader instead if there is no
+    /// such follower, or if that follower fails or has failed in the last five minutes.
     pub(crate) async fn send_to_replica(
         &self,
         topic: &str,
@@ -283,25 +287,26 @@ impl Router {
     }
 }
 
-/// Divides the remaining time between the server that is asked now and `others`.
+/// Returns the timeout for asking one server, so that time remains before `end` to try `others` more servers.
 fn time_slice(end: Deadline, others: usize) -> Duration {
     (end - Deadline::now()) / u32::try_from(others + 1).unwrap_or(u32::MAX)
 }
 
-/// What to do after a call has failed.
+/// What to do after a request has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RetryAction {
-    /// The leader is not the cause.
+    /// Return the error, because it does not indicate a leader change.
     Fail,
-    /// The call may have had an effect, so it is not repeated. The next call refreshes the route.
+    /// Return the error without a retry, because the request may have had an effect. The next request first looks up
+    /// the leader again.
     FailAndRefresh,
-    /// The call had no effect and belongs to another node.
+    /// The request had no effect and should be sent to another node.
     Redirect,
 }
 
 fn reaction(error: &Error, had_leader: bool) -> RetryAction {
     match error {
-        // A client behind a proxy may not trust the authority of the nodes.
+        // A client behind a proxy may not trust the certificate authority that the nodes use.
         Error::Connect { .. } | Error::Certificate { .. } if had_leader => RetryAction::Redirect,
         Error::Problem(problem)
             if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) =>
@@ -328,8 +333,8 @@ fn reaction(error: &Error, had_leader: bool) -> RetryAction {
     }
 }
 
-/// The server for a redirected call: the new leader, or any server if the leader is the same and cannot be reached.
-/// `None` if the same leader has refused the call.
+/// Chooses the server for a redirected request: the new leader, or any server if the leader is unchanged but
+/// unreachable. Returns `None` if the leader is unchanged and has rejected the request.
 fn redirect<'u>(error: &Error, before: Option<&'u Url>, now: Option<&'u Url>) -> Option<Option<&'u Url>> {
     match (before == now, error) {
         (false, _) => Some(now),
@@ -340,7 +345,7 @@ fn redirect<'u>(error: &Error, before: Option<&'u Url>, now: Option<&'u Url>) ->
 
 #[cfg(test)]
 impl TopicRoute {
-    /// A topic without known leaders.
+    /// Creates metadata for a test topic whose leaders are unknown.
     pub(crate) fn made_up(name: &str, partitions: usize) -> Self {
         Self {
             name: name.into(),
@@ -384,7 +389,7 @@ mod tests {
             .collect()
     }
 
-    /// Calls go to the leader's address if that is known and the cluster has several nodes.
+    /// Requests go to the leader's address if that is known and the cluster has several nodes.
     #[test]
     fn leaders_are_found() {
         let nodes = [(1, "10.0.0.1:80"), (2, "http://10.0.0.2:8080"), (3, "no address"), (4, "ftp://x")];
@@ -401,7 +406,7 @@ mod tests {
         assert_eq!(odd.max_batch_bytes, BATCH_BYTES_DEFAULT);
     }
 
-    /// A call is redirected only if it certainly had no effect.
+    /// A request is redirected only if it certainly had no effect.
     #[test]
     fn reactions() {
         let connect = || Error::Connect { addresses: String::new(), reason: String::new() };
@@ -432,7 +437,7 @@ mod tests {
         }
     }
 
-    /// A redirected call goes to the new leader. It does not go back to a leader that refused it.
+    /// A redirected request goes to the new leader. It does not go back to a leader that rejected it.
     #[test]
     fn redirects() {
         let a = parse_server("a:1").unwrap();

@@ -1,4 +1,4 @@
-//! A WebSocket to a node, and the token that keeps it open.
+//! A WebSocket connection to a node that renews its token before the token expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +20,15 @@ use crate::auth::token_source::{Issued, TokenSource};
 use crate::error::{Error, Problem};
 use crate::transport::Transport;
 
-/// A node sends a ping every 20 seconds.
+/// The connection is considered dead after this long without a message. A node sends a ping every 20 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
-/// The shortest time between two new tokens of a socket, and between two sockets that are refused.
+/// The minimum interval between token renewals, and between reconnects after a rejected token.
 const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
-/// The id of `auth` frames. No other request of this client has an id.
+/// The request id of the WebSocket `auth` messages that renew the token. It can be constant, because the client sends
+/// no other message with an id.
 const AUTH_ID: u64 = 1;
 
-/// The fields of the frames that this client uses.
+/// A WebSocket message from the server, with only the fields that this client uses.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Frame {
@@ -47,13 +48,13 @@ pub(crate) struct Socket {
     stream: WebSocketStream<Upgraded>,
     opened: Instant,
     token: Option<SocketToken>,
-    /// The renewal that is due, after the node has announced the token's end.
+    /// The scheduled renewal, once the node has warned that the token will expire.
     renewal: Option<Renewal>,
 }
 
 struct SocketToken {
     source: TokenSource,
-    /// The last of the source's tokens that the socket has seen.
+    /// The most recent token that this socket got from the client's token source.
     last: Arc<Issued>,
 }
 
@@ -64,14 +65,14 @@ struct Renewal {
 }
 
 impl Renewal {
-    /// A renewal after half of the token's remaining time. A node announces the end of a short token at once, so an
-    /// immediate renewal would be an endless loop.
+    /// Schedules a renewal halfway through the token's remaining lifetime. Renewing immediately would loop forever with
+    /// short-lived tokens, because the node warns of their expiry as soon as it receives them.
     fn before(token_end: Instant) -> Self {
         Self { at: deadline(((token_end - Instant::now()) / 2).max(RENEWAL_PAUSE)), token_end }
     }
 }
 
-/// The stream's buffers can have a token.
+/// Written by hand, because the stream's buffers can contain a token.
 impl std::fmt::Debug for Socket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Socket")
@@ -98,18 +99,19 @@ impl Socket {
         self.stream.send(Message::text(frame.to_string())).await.map_err(|error| Error::Broken(error.to_string()))
     }
 
-    /// Whether a socket with a new token helps after `error`. It does not if this socket `is_reopened` itself and has
-    /// ended at once.
+    /// Whether reconnecting with a new token could fix `error`. To avoid a reconnect loop, returns `false` if this
+    /// socket was itself opened to replace a rejected token (`is_reopened`) less than 100 ms ago.
     pub(crate) fn can_be_reopened(&self, error: &Error, is_reopened: bool) -> bool {
         self.token.is_some() && error.is_unauthenticated() && !(is_reopened && self.opened.elapsed() < RENEWAL_PAUSE)
     }
 
-    /// Returns the next frame that is not about the token. An error frame is an error.
+    /// Returns the next WebSocket message, handling token renewal messages internally. An error message is returned as
+    /// `Err`.
     pub(crate) async fn receive(&mut self) -> Result<Frame, Error> {
         loop {
             let mut frame = self.next_frame().await?;
             match frame.problem.take() {
-                // If the node refuses a new token, the old one stays until its end.
+                // If the node rejects a new token, the old token stays in use until it expires.
                 _ if frame.id == Some(AUTH_ID) => {}
                 Some(problem) => return Err(Error::Problem(Box::new(problem))),
                 None if frame.op == "token_expiring" => {
@@ -123,7 +125,7 @@ impl Socket {
     async fn next_frame(&mut self) -> Result<Frame, Error> {
         let mut silence_end = deadline(SILENCE_MAX);
         loop {
-            // The renewal comes first, because a busy socket always has a message.
+            // Check the renewal first, because the messages of a busy socket would otherwise starve it.
             if let Some(due) = self.renewal.take_if(|renewal| renewal.at <= Instant::now()) {
                 self.renew(due.token_end).await;
             }
@@ -140,14 +142,16 @@ impl Socket {
         }
     }
 
-    /// Sends a new token. If the source has none yet, it is asked again until `token_end`.
+    /// Sends a new token to the node. If the token source has none yet, schedules another attempt before the current
+    /// token expires at `token_end`.
     async fn renew(&mut self, token_end: Instant) {
         let Some(SocketToken { source, last: old }) = &mut self.token else { return };
         if let Ok(Ok(new)) = tokio::time::timeout_at(token_end, source.newer_than(old)).await
             && std::mem::replace(old, new).secret != old.secret
         {
             let frame = json!({"op": "auth", "id": AUTH_ID, "token": old.secret});
-            // If the node has closed the socket, a later frame has the reason.
+            // Ignore a send error. If the node has closed the socket, a frame that is still to be read gives the
+            // reason.
             drop(self.send(&frame).await);
         } else if Instant::now() < token_end {
             self.renewal = Some(Renewal::before(token_end));
@@ -155,11 +159,11 @@ impl Socket {
     }
 }
 
-/// The error for a socket that the node has closed without an error frame.
+/// Builds the error for a WebSocket that the node has closed without first sending an error message.
 fn closed(close: &CloseFrame) -> Error {
     let (status, code, title, detail) = match u16::from(close.code) {
-        4401 => (401, "unauthenticated", "Unauthenticated", "the socket's credential has ended or was revoked"),
-        4403 => (403, "forbidden", "Forbidden", "the socket's principal may read its topics no more"),
+        4401 => (401, "unauthenticated", "Unauthenticated", "the socket's credential has expired or was revoked"),
+        4403 => (403, "forbidden", "Forbidden", "the socket's principal is no longer allowed to read its topics"),
         _ => return Error::Broken(format!("the node has closed the socket: {close}")),
     };
     Error::Problem(Box::new(Problem { status: Some(status), ..Problem::local(code, title, detail.to_owned()) }))

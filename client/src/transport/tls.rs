@@ -1,4 +1,4 @@
-//! TLS: which certificates of servers a client accepts, and the certificate that it shows.
+//! Configures TLS: verifies server certificates, presents the client certificate, and explains handshake errors.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use rustls_platform_verifier::BuilderVerifierExt;
 use crate::auth::secret::Secret;
 use crate::error::{Error, Problem};
 
-/// The code of the problem for a server that does not accept the client's certificate, or needs one.
+/// The problem code used when a server rejects the client's certificate, or requires one and gets none.
 pub const CLIENT_CERTIFICATE_REFUSED: &str = "client-certificate-refused";
 
 /// The certificates of a client, in PEM format.
@@ -25,15 +25,14 @@ pub(crate) struct Certificates {
     pub(crate) own: Option<OwnCertificate>,
 }
 
-/// The client's own chain, and its private key.
+/// The client's certificate chain and private key, for mutual TLS.
 #[derive(Debug, Clone)]
 pub(crate) struct OwnCertificate {
     pub(crate) chain: Vec<u8>,
     pub(crate) key: Secret,
 }
 
-/// Returns the configuration of connections with HTTP/1.1. The system's authorities are read only if a server
-/// `needs_tls`.
+/// Builds the TLS configuration for HTTP/1.1. The system's CA certificates are loaded only if `needs_tls` is set.
 pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<ClientConfig, Error> {
     let refuse = |error: rustls::Error| Error::Input(format!("TLS cannot be set up: {error}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -63,7 +62,7 @@ pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<Cli
     Ok(config)
 }
 
-/// The errors do not have the parser's message, which can contain a line of the key.
+/// Parses the client's certificate chain and key. Errors omit the parser's message, because it can quote the key.
 fn parse_own(chain: &[u8], key: &Secret) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
     let chain =
         CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>().ok().filter(|chain| !chain.is_empty());
@@ -75,11 +74,10 @@ fn parse_own(chain: &[u8], key: &Secret) -> Result<(Vec<CertificateDer<'static>>
     ))
 }
 
-/// Accepts certificates that a given authority has signed, and the given certificates themselves.
+/// Accepts certificates signed by a configured CA, and also the configured certificates themselves.
 ///
-/// `openssl req -x509` marks the certificates that it makes as those of authorities. Web PKI does not allow servers to
-/// use them. It also refuses a certificate that an authority signed which is not given. But the user has named exactly
-/// this certificate.
+/// Web PKI rejects a server certificate that is marked as a CA, as those from `openssl req -x509` are, or whose issuer
+/// is not configured. This verifier accepts both kinds if the user has configured exactly that certificate.
 #[derive(Debug)]
 struct CustomCaVerifier {
     web_pki: Arc<WebPkiServerVerifier>,
@@ -88,9 +86,8 @@ struct CustomCaVerifier {
 
 impl CustomCaVerifier {
     fn new(pem: &[u8], provider: Arc<CryptoProvider>) -> Result<Self, Error> {
-        let refuse = |reason: &dyn std::fmt::Display| {
-            Error::Input(format!("the certificates of the authorities are not valid: {reason}"))
-        };
+        let refuse =
+            |reason: &dyn std::fmt::Display| Error::Input(format!("the CA certificates are not valid: {reason}"));
         let given: Vec<_> =
             CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| refuse(&error))?;
         if given.is_empty() {
@@ -107,8 +104,8 @@ impl CustomCaVerifier {
     }
 }
 
-/// Whether only the origin of the certificate is wrong: a server uses that of an authority, or an unknown authority
-/// signed it. The dates were checked before.
+/// Whether the certificate was rejected only because it is a CA certificate or has an unknown issuer. Its validity
+/// dates have already been checked at that point.
 fn is_about_origin(error: &rustls::Error) -> bool {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
@@ -169,7 +166,7 @@ pub fn explain(address: &str, error: &(dyn std::error::Error + 'static)) -> Opti
         rustls::Error::InvalidCertificate(error) => Error::Certificate { address, reason: reason(error) },
         rustls::Error::InvalidMessage(_) => Error::Connect {
             addresses: address,
-            reason: "the server does not speak TLS there: does its address begin with http://?".to_owned(),
+            reason: "the server does not speak TLS there: should its address begin with http://?".to_owned(),
         },
         error => Error::Connect { addresses: address, reason: error.to_string() },
     })
@@ -180,7 +177,7 @@ fn reason(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => "no trusted authority has signed it".to_owned(),
         CertificateError::Other(error) if error.0.to_string() == "CaUsedAsEndEntity" => {
-            "it is the certificate of an authority, and not trusted itself".to_owned()
+            "it is a CA certificate, and is not trusted itself".to_owned()
         }
         CertificateError::Other(error) if error.0.to_string() == "UnsupportedCertVersion" => {
             "it has X.509 version 1; sign it with an extension, such as extendedKeyUsage, to get version 3".to_owned()
@@ -189,8 +186,8 @@ fn reason(error: &CertificateError) -> String {
     }
 }
 
-/// Returns the error for a server that has refused the client's certificate. With TLS 1.3 the client learns of it after
-/// it has sent a request, which the server has not read.
+/// Returns an error if the server rejected the client's certificate. With TLS 1.3, the client finds out only after
+/// sending a request, but the server has not read that request.
 pub(crate) fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<Error> {
     use AlertDescription as Alert;
     let rustls::Error::AlertReceived(alert) = find(error)? else { return None };
@@ -208,7 +205,8 @@ pub(crate) fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<Error
     Some(Error::Problem(Box::new(Problem::local(CLIENT_CERTIFICATE_REFUSED, "Client certificate refused", detail))))
 }
 
-/// The TLS error among the causes of `error`. An I/O error does not return its content as its source.
+/// Finds the TLS error among the causes of `error`. I/O errors need unwrapping, because their `source` skips the error
+/// that they wrap.
 fn find<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {

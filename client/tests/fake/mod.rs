@@ -1,4 +1,4 @@
-//! Simulated servers that follow a script.
+//! Simulated HTTP servers that return scripted responses, for testing the client.
 
 #![allow(dead_code, reason = "each test file uses what it needs")]
 
@@ -70,12 +70,12 @@ impl Fake {
 
 async fn serve(mut stream: TcpStream, script: Script) {
     while let Some((line, body)) = read_request(&mut stream).await {
-        let answer = match script(&line, &body) {
+        let response = match script(&line, &body) {
             Says::End => return,
             Says::Silence => std::future::pending().await,
             Says::Flood(announced) => return flood(&mut stream, announced).await,
-            Says::Json(status, answer) => json_answer("x-nothing: more", status, &answer),
-            Says::With((name, value), status, answer) => json_answer(&format!("{name}: {value}"), status, &answer),
+            Says::Json(status, response) => json_answer("x-nothing: more", status, &response),
+            Says::With((name, value), status, response) => json_answer(&format!("{name}: {value}"), status, &response),
             Says::Typed(kind, body) => {
                 let head = format!("HTTP/1.1 200 x\r\ncontent-type: {kind}\r\ncontent-length: {}\r\n\r\n", body.len());
                 [head.into_bytes(), body].concat()
@@ -86,17 +86,17 @@ async fn serve(mut stream: TcpStream, script: Script) {
                 [head.into_bytes(), batches].concat()
             }
         };
-        if stream.write_all(&answer).await.is_err() {
+        if stream.write_all(&response).await.is_err() {
             return;
         }
     }
 }
 
-fn json_answer(header: &str, status: u16, answer: &Value) -> Vec<u8> {
+fn json_answer(header: &str, status: u16, response: &Value) -> Vec<u8> {
     let kind = if status < 300 { "json" } else { "problem+json" };
-    let answer = answer.to_string();
-    let length = answer.len();
-    format!("HTTP/1.1 {status} x\r\n{header}\r\ncontent-type: application/{kind}\r\ncontent-length: {length}\r\n\r\n{answer}").into_bytes()
+    let response = response.to_string();
+    let length = response.len();
+    format!("HTTP/1.1 {status} x\r\n{header}\r\ncontent-type: application/{kind}\r\ncontent-length: {length}\r\n\r\n{response}").into_bytes()
 }
 
 async fn flood(stream: &mut TcpStream, announced: Option<usize>) {

@@ -1,5 +1,5 @@
-//! A simulated node that follows the protocol for idempotent producers. It refuses early requests at once instead of
-//! holding them.
+//! A simulated node that implements the idempotent producer protocol. It rejects out-of-order requests immediately
+//! instead of buffering them.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -15,14 +15,14 @@ use super::{Says, asks_for_identity, cluster, identity, problem, topic_of};
 pub(crate) struct Partitions {
     pub(crate) parts: Vec<Part>,
     pub(crate) ids: i64,
-    /// Values that are refused.
+    /// Values that are rejected.
     pub(crate) refused: HashSet<String>,
 }
 
 #[derive(Default)]
 pub(crate) struct Part {
     pub(crate) log: Vec<String>,
-    /// The stamp of each batch.
+    /// The producer id, epoch and sequence of each batch.
     pub(crate) sequences: Vec<ProducerSequence>,
     pub(crate) producers: HashMap<i64, Known>,
     /// The number of requests.
@@ -74,8 +74,8 @@ impl Part {
         let errors = (0..values.len()).filter(|index| refused.contains(&values[*index]));
         let errors: Vec<_> = errors.take(1_000).map(|index| json!({"index": index, "code": "rule-broken"})).collect();
         if !errors.is_empty() {
-            let answer = json!({"code": "record-rejected", "status": 422, "retryable": false, "side_effects": "none", "errors": errors});
-            return Says::Json(422, answer);
+            let response = json!({"code": "record-rejected", "status": 422, "retryable": false, "side_effects": "none", "errors": errors});
+            return Says::Json(422, response);
         }
         let known = self.producers.entry(producer.id).or_insert_with(|| Known { epoch: -1, ..Known::default() });
         if known.epoch == -1 {
@@ -96,7 +96,7 @@ impl Part {
             }
             let same =
                 known.last.iter().find(|(sequence, count, _)| (*sequence, *count) == (producer.sequence, values.len()));
-            let duplicate = |answer| Says::With(("producer-duplicate", "true".to_owned()), 200, answer);
+            let duplicate = |response| Says::With(("producer-duplicate", "true".to_owned()), 200, response);
             return duplicate(match same {
                 Some((_, count, base)) => {
                     json!({"base_offset": base, "last_offset": base + *count as u64 - 1, "durability": "fsync"})

@@ -1,4 +1,4 @@
-//! Tests of invalid responses: too long, damaged, inconsistent; and of the order of errors.
+//! Tests how the client handles oversized, damaged and inconsistent responses, and in which order it reports errors.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -69,11 +69,11 @@ async fn large_batch() {
 }
 
 /// A damaged, incomplete or inconsistent response is an error. None of its records is returned, and the request is not
-/// repeated for ever.
+/// retried forever.
 #[tokio::test]
 async fn damaged_responses() {
     let whole = || batch(0, 3);
-    let answers: [(Vec<u8>, u64); 7] = [
+    let responses: [(Vec<u8>, u64); 7] = [
         ([whole(), vec![0; 500]].concat(), 3),
         (vec![0; 500], 500),
         ([whole(), b"more".to_vec()].concat(), 3),
@@ -82,7 +82,7 @@ async fn damaged_responses() {
         (whole(), 0),
         (Vec::new(), 5),
     ];
-    for (number, (bytes, next)) in answers.into_iter().enumerate() {
+    for (number, (bytes, next)) in responses.into_iter().enumerate() {
         let fetches = Arc::new(Mutex::new(0));
         let seen = Arc::clone(&fetches);
         let fake = Fake::start(move |line: &str, _: &[u8]| match line {
@@ -126,8 +126,8 @@ async fn inconsistent_pages() {
         (page(&[u64::MAX], u64::MAX), false),
         (page(&[], u64::MAX), false),
     ] {
-        let answer = page.clone();
-        let fake = Fake::start(move |_: &str, _: &[u8]| Says::Json(200, answer.clone())).await;
+        let response = page.clone();
+        let fake = Fake::start(move |_: &str, _: &[u8]| Says::Json(200, response.clone())).await;
         let fetched = fake.client().fetch("t", 0, &Fetch::from_offset(4)).await;
         assert!(
             fetched.is_ok() == is_good && matches!(&fetched, Ok(_) | Err(Error::BadResponse { .. })),
@@ -182,7 +182,7 @@ async fn errors_come_last() {
     }
 }
 
-/// Every request has its partition's share of the prefetch, from the first one on.
+/// Every request, including the first, is limited to its partition's portion of `prefetch_bytes`.
 #[tokio::test]
 async fn the_prefetch_is_divided() {
     let asked = Arc::new(Mutex::new(Vec::new()));

@@ -13,7 +13,7 @@ use crate::fake::{Fake, Says, problem};
 /// A server with a group, whose member has partition 0 of `t`.
 struct Group {
     fake: Fake,
-    /// The first lines and bodies of the requests since the last look.
+    /// The request lines and bodies received since the last check.
     requests: Arc<Mutex<Vec<(String, Value)>>>,
     /// The response to the next poll, if it is an error.
     error: Arc<Mutex<Option<Says>>>,
@@ -123,7 +123,7 @@ async fn commits_need_a_membership() {
     assert!(group.requests.lock().is_empty());
 }
 
-/// A member leaves with its cursor, which commits the last records, or without.
+/// A member leaves either with its cursor, which commits the last records, or without committing.
 #[tokio::test]
 async fn members_leave() {
     let group = Group::start().await;
@@ -137,7 +137,7 @@ async fn members_leave() {
     assert!(group.last_line().starts_with("delete ") && !group.last_line().contains("cursor"), "{}", group.last_line());
 }
 
-/// An answer with `batches` for partition 0 of `t`, which goes on at `next_offset`.
+/// A poll response with `batches` for partition 0 of `t`, and the position `next_offset`.
 fn polled_batches(batches: &[u8], stated_bytes: usize, next_offset: u64) -> Says {
     let entry =
         json!({"topic": "t", "partition": 0, "from_offset": 0, "bytes": stated_bytes, "value_encoding": "unknown"});
@@ -147,8 +147,8 @@ fn polled_batches(batches: &[u8], stated_bytes: usize, next_offset: u64) -> Says
     Says::Typed("application/vnd.tidegate.polled-batches", [&length, object.as_bytes(), batches].concat())
 }
 
-/// Batches that are damaged, cut short, beyond their position or too large to unpack move no position. The member
-/// repeats its poll.
+/// Batches that are damaged, truncated, past the reported position or too large to decompress do not advance the
+/// position. The member polls again.
 #[tokio::test]
 async fn unusable_batches_are_polled_again() {
     let encode = |record: NewRecord, codec| tidegate_client::batch::encode(&[record.timestamp(1)], codec).unwrap();
@@ -177,7 +177,7 @@ async fn unusable_batches_are_polled_again() {
     }
 }
 
-/// A member reads batches again some time after it could not use any.
+/// After falling back to JSON, a member eventually requests binary batches again.
 #[tokio::test]
 async fn batches_get_another_chance() {
     let sound = tidegate_client::batch::encode(&[NewRecord::text("v").timestamp(1)], Codec::None).unwrap();

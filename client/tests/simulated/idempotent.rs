@@ -79,8 +79,8 @@ async fn exactly_once() {
     assert_eq!(world.ids, 1, "one id does for all partitions");
 }
 
-/// The error of a server without producer ids explains it, and no batch is sent without an id. A producer that is not
-/// idempotent requests none.
+/// If the server does not support producer ids, the error says so and no batch is sent. A producer that is not
+/// idempotent does not request an id.
 #[tokio::test]
 async fn servers_without_producer_ids() {
     for (status, code) in [(404, "not-found"), (405, "method-not-allowed")] {
@@ -91,15 +91,12 @@ async fn servers_without_producer_ids() {
         let producer = fake.client().producer().build().unwrap();
         for _ in 0..2 {
             let error = send(&producer, "x").await.unwrap_err();
-            assert!(
-                error.to_string().contains("older than idempotent producers; `idempotent(false)` produces without"),
-                "{error}"
-            );
+            assert!(error.to_string().contains("too old for idempotent producers; set `idempotent(false)`"), "{error}");
             assert_eq!((error.side_effects(), error.is_retryable()), (SideEffects::None, false));
             assert_eq!(error.cause().unwrap().problem().unwrap().status, Some(status));
         }
         let error = fake.client().init_producer().await.unwrap_err();
-        assert!(error.to_string().contains("older"), "{error}");
+        assert!(error.to_string().contains("too old"), "{error}");
         assert_eq!(world.lock().parts[0].requests, 0);
     }
     let plain = |_: &mut Partitions, line: &str, body: &[u8]| {
@@ -158,7 +155,7 @@ async fn waiting_for_an_id() {
     assert_eq!(world.lock().parts[0].requests, 0);
 }
 
-/// The batches behind a refused record continue in a new epoch, in order.
+/// The batches after a rejected record continue in a new epoch, in order.
 #[tokio::test]
 async fn new_epoch_behind_a_refused_record() {
     let (fake, world) = node(1, |_: &mut Partitions, _: &str, _: &[u8]| None).await;
@@ -184,7 +181,7 @@ async fn new_epoch_behind_a_refused_record() {
     assert_eq!(numbers, [(1, 0, 0), (1, 1, 0)]);
 }
 
-/// Only refused records fail, even if the first attempt was lost or most records are refused.
+/// Only rejected records fail, even if the first attempt was lost or most records are rejected.
 #[tokio::test]
 async fn refused_records_fail_alone() {
     let is_lost = AtomicBool::new(false);
@@ -215,7 +212,7 @@ async fn refused_records_fail_alone() {
     assert_eq!(world.lock().parts[0].log.len(), 15);
 }
 
-/// Thousands of refused records need few requests.
+/// Thousands of rejected records need few requests.
 #[tokio::test]
 async fn many_refused_records() {
     const COUNT: usize = 7_700;

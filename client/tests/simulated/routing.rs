@@ -22,7 +22,7 @@ struct World {
     nodes: Vec<(u64, String)>,
     writes: Vec<(u64, Vec<u8>)>,
     descriptions: usize,
-    /// A node that accepts requests and does not answer.
+    /// A node that accepts requests and does not respond.
     frozen: Option<u64>,
 }
 
@@ -91,7 +91,7 @@ async fn leaders() {
     assert_eq!(writers(&world), [1]);
 }
 
-/// A cluster of one node is called at the configured address.
+/// Requests to a single-node cluster go to the configured address.
 #[tokio::test]
 async fn configured_address() {
     let world = Arc::new(Mutex::new(World { leader: 1, ..World::default() }));
@@ -162,7 +162,7 @@ async fn dropping_a_consumer_ends_its_requests() {
             let ending = Arc::clone(&ending);
             tokio::spawn(async move {
                 while let Some((line, _)) = read_request(&mut stream).await {
-                    let answer = match &line {
+                    let response = match &line {
                         line if line.contains("/offsets") => {
                             json!({"partition": 0, "earliest_offset": 0, "latest_offset": 0, "last_stable_offset": 0, "leader_epoch": 0})
                         }
@@ -178,9 +178,9 @@ async fn dropping_a_consumer_ends_its_requests() {
                     .to_string();
                     let head = format!(
                         "HTTP/1.1 200 x\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
-                        answer.len()
+                        response.len()
                     );
-                    stream.write_all(format!("{head}{answer}").as_bytes()).await.unwrap();
+                    stream.write_all(format!("{head}{response}").as_bytes()).await.unwrap();
                 }
             });
         }
@@ -212,7 +212,7 @@ async fn writer(answer: impl Fn(usize) -> Says + Send + Sync + 'static) -> (Fake
     (fake, writes)
 }
 
-/// With `resend_in_doubt(false)` only batches that were certainly not written are repeated.
+/// With `resend_in_doubt(false)` only batches that were certainly not written are retried.
 #[tokio::test]
 async fn no_repetition_of_uncertain_batches() {
     let script = move |write| match write {
@@ -251,7 +251,7 @@ async fn no_repetition_of_uncertain_batches() {
 /// An inconsistent acknowledgement is an error with possible side effects.
 #[tokio::test]
 async fn inconsistent_acknowledgements() {
-    let answers = [
+    let responses = [
         json!({"base_offset": u64::MAX, "durability": "fsync"}),
         json!({"base_offset": u64::MAX, "last_offset": u64::MAX, "durability": "fsync"}),
         json!({"durability": "fsync"}),
@@ -260,8 +260,8 @@ async fn inconsistent_acknowledgements() {
         json!({"base_offset": -1, "last_offset": -1, "durability": "fsync"}),
         json!([]),
     ];
-    let count = answers.len();
-    let (fake, _) = writer(move |write| Says::Json(200, answers[(write - 1) % count].clone())).await;
+    let count = responses.len();
+    let (fake, _) = writer(move |write| Says::Json(200, responses[(write - 1) % count].clone())).await;
     let client = fake.client();
     let producer = client.producer().build().unwrap();
     let batch =
@@ -280,7 +280,7 @@ async fn inconsistent_acknowledgements() {
     }
 }
 
-/// After a server fails, the next call goes to the next server.
+/// After a server fails, the next request goes to the next server.
 #[tokio::test]
 async fn failing_server() {
     type Failure = fn() -> Says;
@@ -301,7 +301,7 @@ async fn failing_server() {
         plain.describe_topic("t").await.unwrap_err();
         plain.describe_topic("t").await.unwrap_or_else(|error| panic!("failure {number}: {error}"));
         plain.describe_topic("t").await.unwrap();
-        // Requests for the route are repeated on other servers, so already the first send finds the working one.
+        // Metadata requests are retried on other servers, so even the first send finds the working server.
         let producer = client().producer().max_block(Duration::from_secs(5)).build().unwrap();
         assert_eq!(
             producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset,
@@ -312,8 +312,8 @@ async fn failing_server() {
     }
 }
 
-/// If the leader does not answer, the route is refreshed before the next attempt. A batch that may have been written is
-/// sent to the new leader only if `resend_in_doubt` is set.
+/// If the leader does not respond, the route is refreshed before the next attempt. A batch that may have been written
+/// is sent to the new leader only if `resend_in_doubt` is set.
 #[tokio::test]
 async fn frozen_leader() {
     for is_first in [false, true] {
@@ -342,7 +342,7 @@ async fn frozen_leader() {
     }
 }
 
-/// Names that would change the path are refused before a request is sent.
+/// Names that would change the path are rejected before a request is sent.
 #[tokio::test]
 async fn misleading_names_are_refused() {
     let fake = Fake::start(|line: &str, _: &[u8]| panic!("nothing is sent: {line}")).await;
@@ -404,7 +404,7 @@ async fn deleted_topic_blocks_no_other() {
     second.abort();
 }
 
-/// A node that restarts fails no call, also not a single one.
+/// A restarting node is skipped, so even a request that is not retried succeeds.
 #[tokio::test]
 async fn a_node_out_of_service_is_passed() {
     let working = Fake::start(|_, _| offsets(5)).await;

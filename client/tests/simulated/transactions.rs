@@ -1,4 +1,4 @@
-//! Tests of transactions: what the client sends and reports after unclear outcomes.
+//! Tests what the client sends and reports when the outcome of a transaction request is unknown.
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -29,8 +29,8 @@ fn committed() -> Says {
     Says::Json(200, json!({"transaction_id": "x", "visible": true, "durability": "fsync", "produced": []}))
 }
 
-/// After a lost answer, only a permanent conflict says that nothing is committed. An answer without the offsets of the
-/// records is no acknowledgement.
+/// After a lost response, only a permanent conflict proves that nothing was committed. A response without the records'
+/// offsets is not an acknowledgement.
 #[tokio::test]
 async fn errors_cover_all_attempts() {
     let forbidden = || problem(403, "forbidden", false, "none");
@@ -46,7 +46,7 @@ async fn errors_cover_all_attempts() {
     }
 }
 
-/// The server remembers the key for longer than the offsets.
+/// A replayed response may lack the offsets, because the server remembers the idempotency key for longer.
 #[tokio::test]
 async fn a_replay_needs_no_results() {
     let Says::Json(status, answer) = committed() else { unreachable!() };
@@ -56,7 +56,7 @@ async fn a_replay_needs_no_results() {
     assert!(fake.client().execute(&step(), &TransactionOptions::default()).await.unwrap().produced.is_empty());
 }
 
-/// Retries end with the client's time limit.
+/// Retries end with the client's timeout.
 #[tokio::test]
 async fn retries_end() {
     let (fake, _bodies) = server(vec![Says::End]).await;

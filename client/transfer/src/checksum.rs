@@ -1,11 +1,11 @@
-//! The checksum of the files of a backup: XXH3 with 64 bits.
+//! Computes the checksum of backup files, a 64-bit XXH3 hash.
 
 use std::fmt;
 use std::hash::Hasher as _;
 
 use twox_hash::XxHash3_64;
 
-/// A checksum that is computed piece by piece.
+/// An XXH3 checksum that is computed incrementally.
 #[derive(Default)]
 pub struct Checksum(XxHash3_64);
 
@@ -17,13 +17,13 @@ impl Checksum {
         XxHash3_64::oneshot(bytes)
     }
 
-    /// Adds the next piece.
+    /// Adds `bytes` to the checksum.
     #[inline(never)]
     pub fn write(&mut self, bytes: &[u8]) {
         self.0.write(bytes);
     }
 
-    /// The checksum of all pieces so far.
+    /// Returns the checksum of all bytes written so far.
     #[inline(never)]
     pub fn finish(&self) -> u64 {
         self.0.finish()

@@ -1,4 +1,5 @@
-//! The loops of `consume` and `tail`: they copy records from a reader, a group or a socket to the output.
+//! Implements the loops of `consume` and `tail`, which copy records from a reader, a consumer group or a WebSocket to
+//! the output.
 
 use std::time::Duration;
 
@@ -16,14 +17,14 @@ use crate::terminal::output::Output;
 
 /// How long one poll waits for records.
 const WAIT: Duration = Duration::from_secs(25);
-/// How long a member without partitions waits for some, if it does not follow the topic.
+/// Without `--follow`, how long a member that has no partitions waits for an assignment.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
-/// The pause before a poll is repeated.
+/// The delay before a failed poll is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// How long a failed poll is repeated without `--follow`.
+/// How long a failed poll is retried without `--follow`.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Writes the reader's records, `limit` at most. Flushes the output before it waits.
+/// Prints at most `limit` records from the reader. Flushes the output before waiting for more records.
 pub fn copy<'a>(
     reader: &'a mut Reader,
     output: &'a Output,
@@ -64,17 +65,17 @@ pub fn copy<'a>(
     })
 }
 
-/// What a member reads.
+/// The settings for reading as a group member.
 #[derive(Debug)]
 pub struct GroupSource<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub filter: Option<&'a str>,
-    /// The start or the end, if the group has not read the topic before.
+    /// Where to start if the group has not read the topic before: the start or the end.
     pub from: PositionArgument,
     /// Whether to wait for new records.
     pub follow: bool,
-    /// The most records.
+    /// The maximum number of records to read.
     pub limit: Option<u64>,
 }
 
@@ -95,7 +96,7 @@ pub fn copy_from_group<'a>(
                 return Ok(());
             }
 
-            // A poll that was fetched ahead may return without waiting, so a signal needs this chance.
+            // A prefetched poll can return without waiting, so yield to let a signal be handled.
             tokio::task::yield_now().await;
             consumer.limit_records(left);
             let before = consumer.positions().to_vec();
@@ -132,7 +133,7 @@ pub fn copy_from_group<'a>(
                 if before.is_empty()
                     && client.describe_group(reading.group).await.is_ok_and(|group| group.members.len() > 1)
                 {
-                    output.note("other members of the group have all partitions");
+                    output.note("all partitions are assigned to other members of the group");
                 }
                 return Ok(());
             }
@@ -141,7 +142,7 @@ pub fn copy_from_group<'a>(
     })
 }
 
-/// Writes new records until an error that is not temporary.
+/// Prints new records as they arrive, until a permanent error occurs.
 pub fn follow<'a>(
     mut follower: Follower,
     output: &'a Output,

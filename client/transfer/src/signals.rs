@@ -1,5 +1,5 @@
-//! The signals after which `serve`, `produce`, `consume --group`, `queue work` and `bench` stop cleanly: SIGINT
-//! (Ctrl-C), SIGTERM, and SIGHUP, which a closed terminal sends.
+//! Receives the signals that make `serve`, `produce`, `consume --group`, `queue work` and `bench` stop cleanly: SIGINT
+//! (Ctrl-C), SIGTERM, and SIGHUP, which is sent when the terminal closes.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -17,7 +17,7 @@ pub enum StopSignal {
 }
 
 impl StopSignal {
-    /// The failure whose exit code shells use for the signal.
+    /// Returns a failure with the exit code that shells use for this signal.
     pub const fn failure(self) -> Failure {
         match self {
             Self::Interrupt => Failure::Interrupted,
@@ -35,7 +35,7 @@ impl StopSignal {
         }
     }
 
-    /// The beginning of the final message.
+    /// Returns the word that describes the signal in a command's final message, such as "interrupted".
     pub const fn word(self) -> &'static str {
         match self {
             Self::Interrupt => "interrupted",
@@ -45,20 +45,20 @@ impl StopSignal {
     }
 }
 
-/// Receives the signals.
+/// Listens for the signals that stop a command: SIGINT, SIGTERM and SIGHUP.
 #[derive(Debug)]
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` if the process was started with SIGHUP ignored, as by `nohup`.
+    /// The SIGHUP listener; `None` if the process was started with SIGHUP ignored, as by `nohup`.
     hang_up: Option<Signal>,
 }
 
 impl Signals {
-    /// Starts to receive the signals, which then do not end the process any more.
+    /// Installs the signal handlers. From then on, the signals no longer terminate the process.
     ///
     /// # Errors
-    /// The system's.
+    /// If a handler cannot be installed.
     pub fn listen() -> std::io::Result<Self> {
         let hang_up = if is_ignored(1) { None } else { Some(signal(SignalKind::hangup())?) };
         Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())?, hang_up })
@@ -80,7 +80,7 @@ impl Signals {
     }
 }
 
-/// Whether the process was started with this signal ignored. Only Linux tells.
+/// Whether the process was started with this signal ignored. This can be detected only on Linux.
 fn is_ignored(number: u32) -> bool {
     std::fs::read_to_string("/proc/self/status").is_ok_and(|status| ignores(&status, number))
 }

@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 use super::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 
-/// The configs of restored topics. Their own configs are lost, and the defaults might delete their records.
+/// The configs given to restored topics. The original configs are lost, and the default retention might delete records.
 pub const CONFIG: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
-/// Writes the topics of `lost` to an empty store and closes it.
+/// Recreates the metadata of the topics in `lost` in an empty metadata store, and closes the store.
 ///
 /// # Errors
 /// [`QuorumError`]. The store is closed then too.
@@ -51,7 +51,7 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         process: NodeProcess::new(Uuid::new_v4()),
     };
     let since = commit(quorum, node).await?;
-    // Only a node that is online leads the new partitions, and only the epochs of a leader can be raised.
+    // The node must be online to lead the new partitions, and leader epochs can be raised only if there is a leader.
     let online = Command::UnfenceNode { node_id: identity.node_id, since, lost: Vec::new(), failed: Vec::new() };
     let topics = lost.topics().iter().map(|topic| Command::CreateTopic {
         id: topic.id,
@@ -70,7 +70,7 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
     Ok(())
 }
 
-/// Returns the index of the command's entry. A rejection is an error.
+/// Commits a metadata command and returns its log index. A rejected command is returned as an error.
 async fn commit(quorum: &RaftQuorum, command: Command) -> Result<u64, QuorumError> {
     match quorum.propose(command).await? {
         CommandResult::Done { version } => Ok(version),

@@ -1,6 +1,6 @@
 //! The state machines of a cluster: its metadata, and the coordinators of groups, transactions and queues.
 //!
-//! They have no clock and do no I/O. `tidegate-controller` runs the first one, and `tidegate-cluster` runs the others.
+//! They have no clock and do no I/O. `tidegate-controller` runs the metadata, and `tidegate-cluster` the coordinators.
 //! `make run` compiles this crate without optimisation (docs/decisions/build-profiles.md), so code that runs for each
 //! record belongs in [`tidegate_model`].
 //!

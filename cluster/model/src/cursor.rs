@@ -1,12 +1,12 @@
-//! Positions that clients keep as opaque bytes: the cursor of a topic's reader, and what it shares with that of a
-//! group's member.
+//! Cursors: read positions that clients keep as opaque bytes. This module defines the cursor of a topic reader, and the
+//! encoding helpers that it shares with the cursor of a group member.
 //!
 //! ```text
 //!   kind (1 byte) │ flags (1 byte) │ partitions │ checksum (4)
 //!   each partition: distance from the one before, next offset, leader epoch (LEB128)
 //! ```
 //!
-//! With the flag [`HAS_HORIZONS`], each partition also has the distance from its next offset up to its tombstone floor.
+//! With the flag [`HAS_HORIZONS`], each partition also has the distance from its next offset to its tombstone horizon.
 
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use twox_hash::XxHash3_64;
@@ -14,42 +14,41 @@ use twox_hash::XxHash3_64;
 use crate::error::InvalidCursor;
 use crate::metadata::image::Topic;
 
-/// The first byte of a [`TopicCursor`]. That of a member's cursor is 1.
+/// The first byte of a [`TopicCursor`]. A group member's cursor starts with a different value.
 const KIND: u8 = 2;
 const IS_WHOLE: u8 = 1;
 const IS_IN_STATE: u8 = 2;
 const HAS_HORIZONS: u8 = 4;
 const CHECKSUM_BYTES: usize = 4;
 
-/// How far a reader is in a partition.
+/// A reader's position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogPosition {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
     /// The offset of the next record.
     pub next_offset: Offset,
-    /// The leader epoch in which the reader was there.
+    /// The leader epoch in which the reader reached this offset.
     pub epoch: LeaderEpoch,
-    /// The reader needs no tombstone below this offset: it has not got the values that they delete, or it was told of
-    /// their removal.
+    /// Compaction can remove tombstones below this offset without affecting this reader: it either never received the
+    /// deleted values, or has already been told of the removal. If a later tombstone is removed before the reader gets
+    /// it, the reader is notified of a gap.
     pub tombstone_horizon: Offset,
 }
 
-/// Why a reader does not simply go on.
+/// Why a reader cannot continue seamlessly from its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GapReason {
-    /// Records were deleted before the reader has got them.
+    /// Records were deleted before the reader received them.
     Retention,
-    /// The log has lost records that the reader has got.
+    /// The log has lost records that the reader had already received.
     Truncation,
-    /// Tombstones were removed before the reader has got them. Its position stays.
+    /// Tombstones were removed before the reader received them. The reader's position does not change.
     Compaction,
 }
 
 impl GapReason {
-    /// Its name for clients.
+    /// The reason's name in API responses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Retention => "retention",
@@ -59,41 +58,39 @@ impl GapReason {
     }
 }
 
-/// A change of a partition that concerns a reader.
+/// Tells a reader that a partition's log has changed in a way that affects it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap {
-    /// The partition.
     pub partition: TopicPartition,
-    /// The offset that was next.
+    /// The offset that the reader would have read next.
     pub from: Offset,
-    /// The offset at which the reader goes on.
+    /// The offset at which the reader continues.
     pub to: Offset,
-    /// What has happened.
     pub reason: GapReason,
 }
 
-/// A cursor in the present logs of its topic.
+/// A cursor whose positions have been mapped to the topic's current logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResumedCursor {
-    /// The positions.
     pub cursor: TopicCursor,
-    /// What the reader has got before a restore, and the backup did not have. These partitions need not exist.
+    /// The offset ranges that the reader had read in the original topic but that the restored topic lacks, because they
+    /// were not in the backup. Their partitions may no longer exist.
     pub gaps: Vec<Gap>,
 }
 
-/// How far a reader is in the partitions of one topic.
+/// A reader's positions in the partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicCursor {
     /// Whether the reader follows all partitions, also those that are added later.
     pub is_whole: bool,
-    /// Whether the reader still gets only the latest record of each key.
+    /// Whether the reader is still loading the topic's current state, in which it gets only the latest record of each
+    /// key.
     pub is_in_state: bool,
     /// The positions, in ascending order of their partitions.
     pub positions: Vec<LogPosition>,
 }
 
 impl TopicCursor {
-    /// The bytes of the cursor.
     pub fn encode(&self, topic: TopicId) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(32 + 8 * self.positions.len());
         let has_horizons = self.positions.iter().any(|at| at.tombstone_horizon > at.next_offset);
@@ -115,7 +112,7 @@ impl TopicCursor {
         add_checksum(bytes, topic.get().as_bytes())
     }
 
-    /// Reads a cursor of `topic`, or of a topic from which that one was restored.
+    /// Decodes a cursor that was issued for `topic`, or for a topic from which `topic` was restored.
     ///
     /// # Errors
     /// [`InvalidCursor`].
@@ -151,7 +148,7 @@ impl TopicCursor {
         Ok(ResumedCursor { cursor, gaps })
     }
 
-    /// Reads a cursor that is sealed with `topic`. Its partitions need not exist.
+    /// Decodes a cursor whose checksum was computed with `topic`. Does not check that its partitions exist.
     fn decode(bytes: &[u8], topic: TopicId) -> Result<Self, InvalidCursor> {
         let [KIND, flags @ 0..8, rest @ ..] = strip_checksum(bytes, topic.get().as_bytes())? else {
             return Err(InvalidCursor);
@@ -178,8 +175,8 @@ impl TopicCursor {
     }
 }
 
-/// Appends a checksum. It finds cursors that were cut short, changed by mistake, or mixed up. It is no protection: a
-/// client may read what it may ask for.
+/// Appends a checksum that detects cursors that were truncated, changed by accident or issued for another `owner`. It
+/// is not a security measure: a forged cursor reads only what the client could request anyway.
 pub fn add_checksum(mut fields: Vec<u8>, owner: &[u8]) -> Vec<u8> {
     fields.extend(checksum(&fields, owner));
     fields
@@ -220,7 +217,8 @@ pub fn take(rest: &mut &[u8]) -> Result<u64, InvalidCursor> {
     Err(InvalidCursor)
 }
 
-/// A floor that the reader has passed means nothing, and is read back as 0.
+/// Encodes a tombstone horizon (the offset below which the reader needs no tombstones) relative to `next`. A horizon
+/// that the reader has already passed is irrelevant, and is decoded as 0.
 pub fn put_horizon(bytes: &mut Vec<u8>, horizon: Offset, next: Offset) {
     put(bytes, horizon.get().saturating_sub(next.get()));
 }
@@ -274,7 +272,7 @@ mod tests {
     }
 
     proptest! {
-        /// A cursor comes back as it was, and only for its topic.
+        /// A cursor survives a round trip, and decodes only for its own topic.
         #[test]
         fn cursors_come_back(
             (is_whole, is_in_state) in any::<(bool, bool)>(),
@@ -290,7 +288,7 @@ mod tests {
             prop_assert_eq!(TopicCursor::decode(&bytes, TopicId::new(Uuid::nil())), Err(InvalidCursor));
         }
 
-        /// Any bytes with a right checksum are refused, or have ascending partitions.
+        /// Arbitrary bytes with a valid checksum are either rejected or decode to partitions in ascending order.
         #[test]
         fn forged_cursors_are_checked(fields: Vec<u8>) {
             let forged = add_checksum([vec![KIND, 0], fields].concat(), TOPIC.get().as_bytes());

@@ -1,6 +1,6 @@
 //! The data that all parts of a node share: the metadata, accounts and their rules, the state of a queue, and errors.
 //!
-//! Nothing here uses a disk or the network. Each request uses this crate, so `make run` optimises it.
+//! Nothing here uses a disk or the network. This crate is on the path of every request, so `make run` optimises it.
 //!
 //! The modules are layers, and each uses only lower ones. `docs/ARCHITECTURE.md` lists them in their order.
 

@@ -1,4 +1,4 @@
-//! References to partitions, and the offsets of their logs as the leaders have described them.
+//! References to partitions, and snapshots of a partition's offsets and leader epochs as reported by its leader.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, To
 use crate::error::Error;
 use crate::metadata::image::Topic;
 
-/// A partition. The id tells a topic from a later one with the same name.
+/// Identifies a partition. The topic id distinguishes the topic from a later one with the same name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PartitionRef {
     pub topic: TopicName,
@@ -26,7 +26,8 @@ impl PartitionRef {
     }
 }
 
-/// The leader epoch of a log, and how often a repair has shortened it.
+/// Identifies a version of a log's contents by its leader epoch and by the number of times that a repair has truncated
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "(LeaderEpoch, u32)", into = "(LeaderEpoch, u32)")]
 pub struct Generation {
@@ -46,19 +47,20 @@ impl From<Generation> for (LeaderEpoch, u32) {
     }
 }
 
-/// What a reader has seen of a log.
+/// An offset or leader epoch from a reader's request. A leader compares it with its own log to detect a reader that is
+/// ahead of it.
 #[derive(Debug, Clone, Copy)]
 pub enum Seen {
     Nothing,
-    /// It asks for this offset, so the log has reached it.
+    /// The reader requests this offset, which implies that the log has reached it.
     Offset(u64),
-    /// Its cursor is from the leader of this epoch.
+    /// The reader's cursor was issued by the leader of this epoch.
     Epoch(LeaderEpoch),
 }
 
 impl Seen {
-    /// Whether the reader has seen more than the leader of `epoch` has. That leader may have been replaced, so its log
-    /// does not show that the reader is wrong.
+    /// Whether the reader is ahead of the leader of `epoch`, whose log ends at `log_end`. This does not prove the
+    /// reader wrong, because that leader may have been replaced.
     pub fn is_ahead_of(self, epoch: LeaderEpoch, log_end: Offset) -> bool {
         match self {
             Self::Nothing => false,
@@ -68,32 +70,36 @@ impl Seen {
     }
 }
 
-/// One log at one moment.
+/// A snapshot of one partition's offsets and leader epochs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogState {
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// Committed records can be read below this offset.
+    /// The last stable offset, below which committed records can be read.
     pub last_stable: Offset,
-    /// The offset after the last plain or committed record below `last_stable`.
+    /// The offset after the last non-transactional or committed record below `last_stable`.
     pub records_end: Offset,
-    /// From this offset up to `last_stable`, a reader needs no batch.
+    /// The offset from which the log has only transaction markers and aborted records, up to `last_stable`. A
+    /// `read_committed` reader that gets here can skip to `last_stable`.
     pub batches_end: Offset,
-    /// Where a reader at `latest` begins.
+    /// The offset at which a reader starts if it asks for `latest`: the last stable offset, or the value that it will
+    /// have once a new leader has established its high watermark.
     pub latest_start: Offset,
-    /// Whether records above the high watermark may have been acknowledged by an earlier leader.
+    /// Whether the high watermark may be too low after a leader change: an earlier leader may have acknowledged records
+    /// above it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_end_unknown: bool,
     pub log_end: Offset,
     pub epoch: LeaderEpoch,
     pub size_bytes: u64,
     pub repairs: u32,
-    /// The first offset of each epoch that has begun, the leader's own included.
+    /// The first offset of each leader epoch, including the current one.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl LogState {
-    /// The state of a log whose leader of `epoch` is gone. It has no records, and a generation that no real log has.
+    /// A placeholder state for a partition whose leader in `epoch` is gone. It has no records, and its generation
+    /// matches no real log.
     pub fn unknown(epoch: LeaderEpoch) -> Self {
         let zero = Offset::ZERO;
         Self {
@@ -121,8 +127,9 @@ impl LogState {
         (!self.is_end_unknown).then_some(self.high_watermark)
     }
 
-    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since
-    /// then, other records have taken those offsets, and the result is the first of them.
+    /// The offset at which a reader continues after it reached `next` in leader epoch `epoch`. This is normally `next`.
+    /// If the reader was at 100 and a new leader truncated the log to 90, it is 90, because offsets from 90 on now
+    /// belong to different records.
     pub fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         let later = epoch.and_then(|epoch| self.epochs.iter().find(|(known, _)| *known > epoch));
         next.min(later.map_or(self.log_end, |(_, first)| *first))
@@ -133,8 +140,8 @@ impl LogState {
         self.records_end.since(next.max(self.log_start))
     }
 
-    /// The state that a reader has after it has heard of both; `None` if records that could be read are lost.
-    /// Descriptions can arrive in any order, and the offsets of the result never go back.
+    /// Combines two snapshots of the same log. They can arrive in any order, and the offsets in the result never
+    /// decrease. Returns `None` if records that were readable have been lost.
     pub fn merge(&self, other: &Self) -> Option<Self> {
         let order = |state: &Self| (state.generation(), state.high_watermark, state.log_end);
         let (earlier, later) = if order(self) <= order(other) { (self, other) } else { (other, self) };
@@ -149,24 +156,26 @@ impl LogState {
     }
 }
 
-/// Logs that were described together. Only those without an error cross to another node.
+/// The states of several logs that were requested together. Entries with an error are not sent to other nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<(TopicPartition, LogState)>", into = "Vec<(TopicPartition, LogState)>")]
 pub struct LogStates(pub BTreeMap<TopicPartition, Result<LogState, Error>>);
 
 impl LogStates {
+    /// Returns one partition's state.
+    ///
     /// # Errors
-    /// Why the log was not described.
+    /// The error that occurred when the log's state was requested.
     pub fn get(&self, partition: &TopicPartition) -> Result<&LogState, Error> {
         self.0.get(partition).ok_or(Error::LeaderUnavailable)?.as_ref().map_err(Error::clone)
     }
 
-    /// As [`LogStates::get`].
+    /// Like [`LogStates::get`], but takes the topic and partition separately.
     pub fn of(&self, topic: &TopicName, partition: PartitionIndex) -> Result<&LogState, Error> {
         self.get(&TopicPartition { topic: topic.clone(), partition })
     }
 
-    /// As [`LogState::resume_at`]. The offset is unchanged if the log was not described.
+    /// Like [`LogState::resume_at`]. Returns the offset unchanged if the log's state is unavailable.
     pub fn resume_at(
         &self,
         topic: &TopicName,

@@ -3,13 +3,14 @@
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, Outcome, ProducerEpoch};
 
-/// Tells a partition to end a transaction. It names exactly one, so a late copy ends no other.
+/// Tells a partition to commit or abort a transaction. A marker identifies exactly one transaction, so a delayed
+/// duplicate cannot end a later one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Marker {
     /// The producer of the transaction's batches.
     pub producer: ProducerEpoch,
-    /// The offset of the transaction's first batch, if the producer may use its epoch again. Otherwise the marker is
-    /// written with the next epoch, so that the partition refuses late batches.
+    /// The offset of the transaction's first batch, which identifies the transaction if its producer reuses the epoch.
+    /// If `None`, the marker is written with the next producer epoch, so that the partition rejects late batches.
     pub first_offset: Option<Offset>,
     pub outcome: Outcome,
     /// The leader epoch of the coordinator.
@@ -22,12 +23,13 @@ impl Marker {
         self.producer == producer && self.first_offset.is_none_or(|meant| meant == first_offset)
     }
 
-    /// Whether a partition that misses the marker ends the transaction in the same way, by asking its coordinator.
+    /// Whether the marker can safely be lost, which is true only for an abort that raises the producer epoch. A
+    /// partition that misses such a marker asks the coordinator later, and aborts the transaction itself.
     pub fn may_be_lost(&self) -> bool {
         self.outcome == Outcome::Abort && self.first_offset.is_none()
     }
 
-    /// The producer in the header of the marker's batch.
+    /// The producer id and epoch to write in the header of the marker's batch.
     pub fn written_as(&self) -> ProducerEpoch {
         let raise = i16::from(self.first_offset.is_none());
         ProducerEpoch { epoch: self.producer.epoch.saturating_add(raise), ..self.producer }
@@ -37,8 +39,9 @@ impl Marker {
 /// The result of a [`Marker`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkerReceipt {
-    /// Whether this copy of the marker was written.
+    /// Whether the marker ended an open transaction and was written to the log. False for a duplicate.
     pub has_ended: bool,
-    /// Whether the last stable offset has reached the offset that the sender has named.
+    /// Whether `read_committed` consumers can see the transaction: the last stable offset has reached the offset that
+    /// the marker's sender asked for.
     pub is_visible: bool,
 }

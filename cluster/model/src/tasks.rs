@@ -1,7 +1,7 @@
-//! Starts tokio's tasks with their types erased.
+//! Spawns Tokio tasks with their types erased, to reduce compile time.
 //!
-//! Tokio compiles several thousand lines of LLVM code for each type of future or closure that it runs. Through these
-//! functions, all tasks share three types, at the price of one or two more allocations for each task.
+//! Tokio generates several thousand lines of LLVM IR for each type of future or closure that it runs. With these
+//! functions all tasks share three types, at the cost of one or two extra allocations per task.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -17,7 +17,7 @@ use tokio::task::{JoinError, JoinHandle};
 /// The number of threads of [`run_read`].
 pub const READ_THREADS_MAX: usize = 128;
 
-/// Only its blocking threads are used.
+/// The runtime for reads of stored records. Only its blocking thread pool is used.
 static READ_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
     let mut builder = Builder::new_current_thread();
     builder.thread_name("tidegate-read").max_blocking_threads(READ_THREADS_MAX);
@@ -26,7 +26,7 @@ static READ_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
 
 type AnyResult = Box<dyn Any + Send>;
 
-/// The result of a task. As with a [`JoinHandle`], the task goes on if this is dropped.
+/// A handle to a task's result. As with a [`JoinHandle`], dropping it does not cancel the task.
 #[derive(Debug)]
 pub struct Running<T> {
     handle: JoinHandle<AnyResult>,
@@ -41,25 +41,25 @@ impl<T: 'static> Future for Running<T> {
     }
 }
 
-/// As [`tokio::spawn`], for a task without a result.
+/// Like [`tokio::spawn`], for a task without a result.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     spawn_boxed(Box::pin(task))
 }
 
-/// As [`tokio::spawn`], for a task with a result.
+/// Like [`tokio::spawn`], for a task with a result.
 pub fn run<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> Running<T> {
     let handle = run_boxed(Box::pin(task.map(|result| Box::new(result) as AnyResult)));
     Running { handle, result: PhantomData }
 }
 
-/// As [`tokio::task::spawn_blocking`].
+/// Like [`tokio::task::spawn_blocking`].
 pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Running<T> {
     let handle = run_blocking_boxed(Box::new(|| Box::new(work())));
     Running { handle, result: PhantomData }
 }
 
-/// As [`run_blocking`], for a read of stored records. Clients can start any number of those, so they have threads of
-/// their own, and a slow disk leaves the node its threads for checkpoints, new logs and health checks.
+/// Like [`run_blocking`], for reading stored records. Clients can start any number of reads, so reads have their own
+/// thread pool. A slow disk then cannot tie up the threads needed for checkpoints, new logs and health checks.
 pub fn run_read<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Running<T> {
     let handle = run_read_boxed(Box::new(|| Box::new(read())));
     Running { handle, result: PhantomData }

@@ -1,13 +1,14 @@
-//! How much of a pool one owner may hold.
+//! The per-user limit: how much of a shared resource one user may hold.
 //!
-//! An owner holds at most three times what stays free. A sole owner therefore gets three quarters of a pool, and each
-//! further one three quarters of the rest. This is the dynamic threshold of Choudhury and Hahne (IEEE/ACM Transactions
-//! on Networking 6(2), 1998).
+//! A user may hold at most three times the amount that remains free. A single user therefore gets three quarters of the
+//! resource, and each additional user gets three quarters of what is left. This is the dynamic threshold of Choudhury
+//! and Hahne (IEEE/ACM Transactions on Networking 6(2), 1998).
 
-/// The most that an owner may hold, if it holds `held` now and the pool has `free` left. All three have the pool's
-/// unit.
+/// The maximum amount of a shared resource that a user may hold, given that it holds `held` now and that `free` is
+/// unused. All three values have the resource's unit.
 ///
-/// All nodes refuse a producer name by this number, so it is part of the cluster version.
+/// Changing this formula requires a new cluster version, because it also limits producer names in the replicated
+/// metadata, where all nodes must reach the same result.
 pub const fn user_limit(held: usize, free: usize) -> usize {
     held.saturating_add(free) / 4 * 3
 }

@@ -1,28 +1,32 @@
-//! Passes: a partition takes transactional writes of Kafka's clients only while their coordinator knows of them.
+//! Transaction verification (KIP-890): a partition accepts a Kafka client's transactional writes only while the
+//! coordinator has that partition in the open transaction.
 //!
 //! ```text
-//!   take a pass ──> ask the coordinator ──> confirm it ──> write, write, …
-//!        └──────────────── a marker or a seal revokes it ───────────┘
+//!   take a guard ──> ask the coordinator ──> confirm the guard ──> write, write, …
+//!        └──────────── a marker or the coordinator revokes the guard ─────────┘
 //! ```
 //!
-//! The pass exists before the question. So a marker that overtakes the answer is noticed.
+//! The guard is created before the coordinator is asked, so a marker that arrives before the coordinator's response
+//! still revokes it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidegate_types::{LeaderEpoch, ProducerEpoch, TransactionalId};
 
-/// The passes that a partition keeps for later writes. Without its pass, a producer asks its coordinator again.
+/// The maximum number of verification guards (KIP-890) that a partition caches for later writes. Without a cached
+/// guard, the transaction is verified with the coordinator again.
 const KEPT_MAX: usize = 1_024;
 
-/// One of Kafka's transactional clients, as a request names it.
+/// The identity of a transactional Kafka producer, as given in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KafkaProducer {
-    /// Its id and epoch.
     pub producer: ProducerEpoch,
-    /// Its transactional id. Rights belong to this name, because every reader sees producer ids.
+    /// The transactional id. Permissions are checked against it rather than the producer id, which every reader can
+    /// see.
     pub name: TransactionalId,
-    /// Whether its epoch and its sequences go on from one transaction to the next, as before KIP-890.
+    /// Whether the producer keeps its epoch and sequence numbers from one transaction to the next, as clients did
+    /// before KIP-890.
     pub keeps_epoch: bool,
 }
 
@@ -47,7 +51,7 @@ impl VerificationGuard {
         self.0.leader_epoch
     }
 
-    /// Notes that the coordinator has the partition in the open transaction.
+    /// Records the coordinator's confirmation that the partition belongs to the producer's open transaction.
     pub fn confirm(&self) {
         self.0.is_confirmed.store(true, Ordering::SeqCst);
     }
@@ -61,19 +65,20 @@ impl VerificationGuard {
     }
 }
 
-/// The passes of one partition. Dropping them revokes them.
+/// The verification guards of one partition. Dropping this value revokes them all.
 #[derive(Debug, Default)]
 pub struct VerificationGuards(Vec<VerificationGuard>);
 
 impl VerificationGuards {
-    /// The pass of a holder. A new one is not confirmed.
+    /// Returns the producer's verification guard. A newly created guard has yet to be confirmed by the transaction
+    /// coordinator.
     pub fn take(&mut self, holder: &KafkaProducer, leader_epoch: LeaderEpoch) -> VerificationGuard {
         let is_current = |guard: &VerificationGuard| guard.leader_epoch() == leader_epoch;
         if let Some(known) = self.0.iter().find(|guard| guard.holder() == holder && is_current(guard)) {
             return known.clone();
         }
 
-        // A pass that a request has must stay, so that a marker finds it.
+        // A guard that a request is using must not be evicted, so that a marker can still revoke it.
         let has_room = self.0.len() < KEPT_MAX;
         self.0.retain(|guard| Arc::strong_count(&guard.0) > 1 || (has_room && guard.is_valid() && is_current(guard)));
 
@@ -84,7 +89,7 @@ impl VerificationGuards {
         guard
     }
 
-    /// Revokes the passes of a producer id, up to this epoch.
+    /// Revokes a producer id's verification guards, up to and including the producer epoch in `ended`.
     pub fn revoke(&mut self, ended: ProducerEpoch) {
         let is_ended = |producer: ProducerEpoch| producer.id == ended.id && producer.epoch <= ended.epoch;
         self.0.extract_if(.., |guard| is_ended(guard.holder().producer)).for_each(|guard| guard.revoke());
@@ -106,7 +111,7 @@ mod tests {
         KafkaProducer { producer: ProducerEpoch { id, epoch: 1 }, name, keeps_epoch: true }
     }
 
-    /// More producers than are kept come between the question and its answer.
+    /// More producers than the cache can hold arrive between the verification request and its response.
     #[test]
     fn a_marker_that_overtakes_the_response_revokes_the_guard() {
         let mut guards = VerificationGuards::default();

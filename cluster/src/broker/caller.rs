@@ -1,7 +1,7 @@
-//! The caller of a gateway: an identity on a connection.
+//! The authenticated identity of a client connection, and its cached permissions.
 //!
-//! Each check uses the current accounts and the current time. What was derived from the accounts is kept until their
-//! revision changes.
+//! Every permission check uses the current accounts and the current time. Permissions derived from the accounts are
+//! cached until the accounts' revision changes.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 use crate::limits::UserLimits;
 
-/// What a check needs of the node.
+/// The node state that a permission check needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context<'c> {
     pub(crate) super_users: &'c [Principal],
@@ -33,10 +33,10 @@ pub(crate) struct Context<'c> {
 pub(crate) struct Caller {
     pub(crate) principal: Principal,
     pub(crate) host: Option<IpAddr>,
-    /// Whether it needs no credential, and may do everything.
+    /// Whether permission checks are skipped for this client, which then needs no credential.
     pub(crate) is_trusted: bool,
     pub(crate) user_limits: Arc<UserLimits>,
-    /// The last right that it has lacked.
+    /// The most recent permission error of this caller.
     pub(crate) refusal: Mutex<Option<AccessError>>,
     state: Mutex<State>,
 }
@@ -44,22 +44,23 @@ pub(crate) struct Caller {
 #[derive(Debug)]
 struct State {
     identity: Arc<Identity>,
-    /// It tells without a lock whether the metadata has changed since the last check. One request has several checks.
+    /// Detects a metadata change since the last check without taking a lock, because one request makes several checks.
     metadata: watch::Receiver<VersionedImage>,
-    /// The revision of the accounts from which `permissions` was derived.
+    /// The revision of the accounts (users, keys and ACLs) from which `permissions` was derived.
     revision: Revision,
-    /// `None` if the credential was revoked.
+    /// The client's cached permissions; `None` if its credential was revoked.
     permissions: Option<Permissions>,
 }
 
-/// What the accounts say about a valid credential.
+/// The permissions and settings of a client with a valid credential, derived from the cluster's users and ACLs.
 #[derive(Debug)]
 pub(crate) struct Permissions {
     subject: Subject,
-    /// The ACLs of the revision.
+    /// The ACLs at the revision from which these permissions were derived.
     acls: Accounts,
     meters: MeterChain,
-    /// The last resource that was checked. One request checks its resource several times.
+    /// The last resource whose permissions were checked. It is cached because one request checks its resource several
+    /// times.
     last: Option<CheckedResource>,
 }
 
@@ -100,7 +101,7 @@ impl Caller {
         Arc::clone(&self.state.lock().identity)
     }
 
-    /// Replaces the identity by one of the same principal.
+    /// Replaces the identity with a newer identity of the same principal.
     pub(crate) fn renew(&self, identity: Arc<Identity>) {
         let mut state = self.state.lock();
         state.identity = identity;
@@ -108,7 +109,7 @@ impl Caller {
         state.metadata.mark_changed();
     }
 
-    /// Passes the rights of the caller to `then`.
+    /// Calls `then` with the caller's current permissions.
     ///
     /// # Errors
     /// The credential has expired or was revoked.
@@ -129,7 +130,7 @@ impl Caller {
 }
 
 impl State {
-    /// Derives the rights again if the accounts have another revision.
+    /// Recomputes the permissions if the accounts' revision has changed.
     #[cold]
     fn refresh(&mut self, host: Option<IpAddr>, context: Context<'_>) {
         let accounts = Arc::clone(&self.metadata.borrow_and_update().image.accounts);
@@ -149,7 +150,7 @@ impl Permissions {
             return None;
         }
         let subject = Subject::new(identity, host, accounts, super_users);
-        // The default does not apply to super users, so that it cannot lock them out.
+        // The default quota does not apply to super users, so that it cannot lock them out.
         let quota = accounts
             .quota(&identity.principal)
             .or_else(|| accounts.quota(&Principal::ANY_USER).filter(|_| !subject.is_super));

@@ -1,22 +1,22 @@
-//! Wakes subscriptions only for the changes of the metadata that concern them. A node has many thousand subscriptions,
-//! and each minted token is a change.
+//! Filters metadata changes, so that subscriptions wake up only for the changes that affect them. This matters because
+//! a node has many thousands of subscriptions, and every newly issued token changes the metadata.
 
 use std::sync::Arc;
 
 use tidegate_model::metadata::image::VersionedImage;
 use tokio::sync::watch;
 
-/// Each channel gets a message after such a change was published.
+/// One notification channel per kind of metadata change. Each fires after the change has been published.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Changes {
-    /// A topic was created, changed or deleted.
+    /// Notified when a topic is created, changed or deleted.
     pub(crate) topics: watch::Sender<()>,
-    /// The accounts have another revision.
+    /// Notified when the accounts have a new revision, which means that a client's permissions may have changed.
     pub(crate) permissions: watch::Sender<()>,
 }
 
 impl Changes {
-    /// Passes on the changes from now on, until the metadata ends.
+    /// Relays future metadata changes to the channels, until the metadata channel closes.
     pub(super) fn relay(self, mut metadata: watch::Receiver<VersionedImage>) -> impl Future<Output = ()> {
         let mut before = Arc::clone(&metadata.borrow_and_update().image);
         async move {

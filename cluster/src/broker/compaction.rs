@@ -1,4 +1,4 @@
-//! Runs the compaction of this node's logs, and tells the cluster of tombstones before they are removed.
+//! Runs log compaction on this node, and notifies the cluster before tombstones are removed.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Broker {
         }
     }
 
-    /// Compacts each log that needs it once, one after the other.
+    /// Compacts each log that is due according to its topic's compaction configs, one log at a time.
     pub(super) async fn compact_all(&self) {
         self.partitions().seal_overdue_segments().await;
         for candidate in self.partitions().compaction_candidates() {
@@ -35,7 +35,8 @@ impl Broker {
         }
     }
 
-    /// The offset from which the other online replicas still need the tombstones of a partition.
+    /// The offset from which compaction must keep a partition's tombstones, because another online replica may still
+    /// hold the deleted values. Returns 0, which keeps all tombstones, while an online replica is out of sync.
     async fn first_needed_tombstone(&self, of: PartitionRef) -> Offset {
         let image = self.metadata().image;
         let Some(state) = image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition)) else {
@@ -48,17 +49,18 @@ impl Broker {
             if !state.in_sync.contains(&node) {
                 return Offset::ZERO;
             }
-            // A reader can get a value from that replica, and the later records from this one.
+            // A reader could get a deleted value from that replica and then continue on this replica, where it needs to
+            // find the tombstone.
             if !of.topic.is_internal() && !self.leaders().is_me(node) {
-                let answer = self.leaders().ask_follower(node, &PartitionCall::CompactedEnd { of: of.clone() }).await;
-                first = first.min(answer.map_or(Offset::ZERO, |(end, _)| end));
+                let response = self.leaders().ask_follower(node, &PartitionCall::CompactedEnd { of: of.clone() }).await;
+                first = first.min(response.map_or(Offset::ZERO, |(end, _)| end));
             }
         }
         first
     }
 
-    /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader
-    /// pass a removed tombstone without a gap.
+    /// Raises a partition's tombstone horizon, the offset after the last removed tombstone. Returns whether all online
+    /// nodes know the new horizon, which they need in order to report a gap to a reader that missed a tombstone.
     pub(super) async fn announce_horizon(
         self,
         topic: Arc<Topic>,
@@ -85,8 +87,9 @@ impl Broker {
             return false;
         }
 
-        // A replica may have returned since the run began. One that returns later knows the floor. Records without a
-        // key are also removed after `tombstones_from`.
+        // Check again, because a replica may have come back since the compaction started. A replica that comes back
+        // later knows the horizon. `last` can lie after `tombstones_from`, because records without a key are removed
+        // there too.
         let removed_end = last.offset.next().min(tombstones_from);
         removed_end <= self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await
     }

@@ -1,5 +1,5 @@
-//! The health of the cluster: the faults of this node, those that the other nodes report, and those that the metadata
-//! shows.
+//! Assembles the cluster's health from three sources: this node's faults, the faults that other nodes report, and the
+//! faults that are visible in the metadata.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,19 +13,19 @@ use super::Broker;
 use crate::faults::{Fault, FaultKind, Health};
 use crate::membership::reports::{NodeReport, Reports, cut_from};
 
-/// The longest time between two reports.
+/// The longest time between two updates of this node's health report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// The most characters of a fault's cause that are reported.
+/// A fault's detail text is truncated to this many characters in a report.
 const DETAIL_CHARACTERS_MAX: usize = 500;
 
 impl Broker {
-    /// The faults of the cluster.
+    /// Returns the health report of the whole cluster, which lists its current faults.
     pub fn health(&self) -> Health {
         let (faults, unlisted) = self.all_faults();
         Health::of(faults, unlisted)
     }
 
-    /// The faults that concern a topic: those of its partitions, and those of whole nodes that have its replicas.
+    /// The faults that affect a topic: its partitions' faults, and node-wide faults on nodes that host its replicas.
     pub fn topic_health(&self, topic: &Topic) -> Health {
         let has_replica = |node: NodeId| topic.partitions.iter().any(|state| state.replicas.contains(&node));
         let (mut faults, _) = self.all_faults();
@@ -37,13 +37,13 @@ impl Broker {
             }
         });
 
-        // The faults that another node has not listed may be of this topic.
+        // Faults that did not fit into another node's report may belong to this topic.
         let others =
             self.reports().into_iter().filter(|(node, _)| *node != self.config().node_id && has_replica(*node));
         Health::of(faults, others.fold(0, |sum: usize, (_, report)| sum.saturating_add(report.unlisted_faults)))
     }
 
-    /// All known faults, and the number of those that their nodes have not listed.
+    /// Returns all known faults, and the number of additional faults that did not fit into the nodes' reports.
     pub(crate) fn all_faults(&self) -> (Vec<Fault>, usize) {
         let image = self.metadata().image;
         let mut faults = self.local_faults();
@@ -58,11 +58,11 @@ impl Broker {
         (faults, unlisted)
     }
 
-    /// The faults of this node, and those that the metadata shows.
+    /// This node's faults, and the faults that are visible in the metadata.
     fn local_faults(&self) -> Vec<Fault> {
         if let Some(controller) = self.controller() {
             let faults = self.partitions().faults();
-            let lease_expired = "the node is fenced, its metadata is old, or no majority of the voters answers it";
+            let lease_expired = "the node is fenced, its metadata is stale, or no majority of the voters responds";
             faults.set(FaultKind::NodeLeaseExpired, self.node_lease().is_expired().then(|| lease_expired.to_owned()));
             faults.set(FaultKind::MetadataDiffers, controller.why_metadata_differs());
 
@@ -71,7 +71,7 @@ impl Broker {
             let silent = controller.silent();
             faults.set(
                 FaultKind::NodeUnresponsive,
-                (!silent.is_empty()).then(|| format!("it gets no answer from {}", name_nodes(&silent))),
+                (!silent.is_empty()).then(|| format!("this node gets no response from {}", name_nodes(&silent))),
             );
 
             let reports = controller.reports();
@@ -79,28 +79,28 @@ impl Broker {
             cut.retain(|node| reports.contains_key(node));
             faults.set(
                 FaultKind::PeerUnreachable,
-                (!cut.is_empty()).then(|| format!("it cannot call {}", name_nodes(&cut))),
+                (!cut.is_empty()).then(|| format!("this node cannot reach {}", name_nodes(&cut))),
             );
         }
         self.partitions().list_faults()
     }
 
-    /// The latest reports of the nodes.
+    /// The latest health report from each node.
     pub(crate) fn reports(&self) -> Reports {
         self.controller().map(|controller| controller.reports()).unwrap_or_default()
     }
 
-    /// The online nodes whose link to this node is cut.
+    /// The online nodes that cannot reach this node, or that this node cannot reach.
     pub(super) fn cut_links(&self) -> BTreeSet<NodeId> {
         let image = self.metadata().image;
         cut_from(&self.reports(), self.config().node_id, |node| image.online_since(node).is_some())
     }
 
-    /// Keeps the report current that the heartbeats of this node carry.
+    /// Periodically refreshes the health report that this node sends to the controller with its heartbeats.
     pub(super) async fn report_health(self) {
         while let Some(controller) = self.controller() {
             let mut own = self.local_faults();
-            // Each node sees a silent one by itself, and a report of that would be old when it arrives.
+            // Every node detects an unresponsive node by itself, and a report about it would be stale on arrival.
             own.retain(|fault| {
                 fault.node.is_some() && !matches!(fault.kind, FaultKind::NoController | FaultKind::NodeUnresponsive)
             });

@@ -1,4 +1,4 @@
-//! Sends the markers of decided transactions to their partitions.
+//! Sends commit and abort markers to a transaction's partitions after the coordinator has decided the outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +19,11 @@ use tokio::time::{Instant, timeout};
 use crate::coordinator::Coordinators;
 use crate::forward::{Leaders, Retry};
 
-/// How long the markers of an abort are sent.
+/// How long the sender retries abort markers that also raise the producer epoch. Giving up is safe, because a partition
+/// that misses one later asks the coordinator. All other markers are retried without a time limit.
 const ABORT_WAIT: Duration = Duration::from_secs(1);
 
-/// The way of markers to all partitions.
+/// Delivers transaction markers to partitions on any node.
 #[derive(Debug, Clone)]
 pub(crate) struct MarkerSender {
     leaders: Arc<Leaders>,
@@ -48,7 +49,9 @@ impl MarkerSender {
         }
     }
 
-    /// Notes each fence when it happens, so that it does not count from the next commit.
+    /// Records the time at which each node is fenced. A fenced node may serve stale reads for a short period, and a
+    /// transaction commit that it may have missed does not count as visible during that period. Without this task, the
+    /// period would be measured from the next commit instead of from the fencing.
     pub(crate) async fn watch_fences(self) {
         let mut metadata = self.quorum.watch();
         metadata.mark_changed();
@@ -57,7 +60,8 @@ impl MarkerSender {
         }
     }
 
-    /// Whether a replaced replica may still answer readers of a partition, without its last marker.
+    /// Whether a recently fenced replica, which may lack the latest marker, could still be serving the partition's
+    /// readers.
     fn has_stale_replica(&self, of: &PartitionRef) -> bool {
         let mut fences = self.fences.lock();
         let image = Arc::clone(&self.quorum.watch().borrow().image);
@@ -68,12 +72,12 @@ impl MarkerSender {
         state.is_some_and(|state| fences.may_serve(&state.replicas, now))
     }
 
-    /// Carries out the effects of a coordinator.
+    /// Returns the function that the transaction coordinator uses to deliver its pending markers.
     pub(crate) fn into_runner(self) -> impl Fn(PendingMarkers) -> BoxFuture<'static, Call> {
         move |ending| self.clone().carry_out(ending).boxed()
     }
 
-    /// Makes one attempt. The receipt says whether the partition's readers get the records below `visible_at`.
+    /// Makes one attempt to send a marker. The receipt says whether the records below `visible_at` are now readable.
     pub(crate) async fn send(
         &self,
         of: &PartitionRef,
@@ -95,10 +99,11 @@ impl MarkerSender {
         Ok(MarkerReceipt { has_ended, is_visible: true })
     }
 
-    /// Sends a marker until it is acknowledged, or its topic is deleted. Returns whether the records are visible.
+    /// Retries a marker until it is acknowledged or its topic is deleted. Returns whether the records are visible.
     ///
-    /// With old metadata, a commit can miss a new topic, or reach a replaced leader that has never seen the batches.
-    /// So a commit that ends nothing counts only with current metadata.
+    /// With stale metadata, a commit marker can miss a new topic, or reach a former leader that never saw the batches.
+    /// A commit marker that finds no open transaction therefore counts as delivered only after the metadata is known to
+    /// be current.
     pub(crate) async fn deliver(&self, of: &PartitionRef, marker: Marker, visible_at: Option<Offset>) -> bool {
         let mut retry = Retry::new();
         let mut may_end_nothing = marker.may_be_lost();
@@ -107,7 +112,7 @@ impl MarkerSender {
                 Ok(receipt) if receipt.has_ended || may_end_nothing => return receipt.is_visible,
                 Err(Error::TopicNotFound(_)) if may_end_nothing => return true,
                 Ok(_) | Err(Error::TopicNotFound(_)) => may_end_nothing = self.quorum.barrier().await.is_ok(),
-                Err(error) => tracing::debug!(partition = %of.name(), %error, "a marker is sent again"),
+                Err(error) => tracing::debug!(partition = %of.name(), %error, "retrying a transaction marker"),
             }
             retry.pause(&self.leaders).await;
         }
@@ -117,7 +122,7 @@ impl MarkerSender {
         let deliveries = Vec::from_iter(markers.iter().map(|it| self.deliver(&it.of, it.marker, it.visible_at)));
         let delivered = join_all(deliveries).map(|are_visible| !are_visible.contains(&false));
 
-        // One offline partition must not keep names and keys busy.
+        // One offline partition must not keep transaction names and keys in use.
         let may_give_up = markers.iter().all(|it| it.marker.may_be_lost());
         let is_visible =
             if may_give_up { timeout(ABORT_WAIT, delivered).await.unwrap_or(false) } else { delivered.await };

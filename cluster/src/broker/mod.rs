@@ -1,4 +1,4 @@
-//! The [`Broker`]: the state of a running node, and the start and stop of its parts.
+//! The [`Broker`] holds the state of a running node, and starts and stops the node's components.
 
 pub mod caller;
 mod changes;
@@ -51,16 +51,15 @@ use crate::replica_manager::{PartitionRegistry, RoleChanges};
 use crate::subscription::chunks::Chunks;
 use crate::subscription::{FetchContext, KeyIndexes};
 
-/// The parts of a broker. Nothing else may write to the store while the broker runs.
+/// The dependencies from which a broker is started. Nothing else may write to the store while the broker runs.
 #[derive(Debug)]
 pub struct BrokerParts {
-    /// The configuration of the node.
     pub config: BrokerConfig,
     /// The data directory.
     pub store: Arc<Store>,
-    /// The cluster's metadata.
+    /// The metadata quorum, through which the broker reads and changes the cluster's metadata.
     pub quorum: Arc<dyn MetadataQuorum>,
-    /// The cluster's tasks on this node; `None` if the node accepts no peers.
+    /// The controller tasks on this node; `None` if the node has no peer listener.
     pub controller: Option<Arc<dyn ControllerHandle>>,
     /// The connection to the other nodes.
     pub peers: Arc<dyn Transport>,
@@ -68,7 +67,7 @@ pub struct BrokerParts {
     pub clock: Arc<dyn Clock>,
 }
 
-/// A running node without its protocols. Cheap to clone.
+/// The protocol-independent core of a running node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Broker {
     inner: Arc<Inner>,
@@ -87,7 +86,7 @@ struct Inner {
     producer_ids: ProducerIds,
     /// Cancelled when the node begins to stop: fetches that wait for records return at once.
     draining: CancellationToken,
-    /// The same, without the lock of the token: each request reads it.
+    /// Mirrors `draining`, so that requests can check it without taking the token's lock.
     is_draining: AtomicBool,
     fetch_context: Arc<FetchContext>,
     leaders: Arc<Leaders>,
@@ -202,8 +201,8 @@ impl Broker {
         Ok(self)
     }
 
-    /// Refuses new appends, answers fetches that wait, finishes the appends that were admitted, syncs and closes every
-    /// log.
+    /// Stops the broker: rejects new appends, completes waiting fetches, finishes the admitted appends, and then syncs
+    /// and closes every log.
     pub async fn stop(&self) {
         self.drain();
         self.inner.transactions.stop();
@@ -212,13 +211,13 @@ impl Broker {
         self.inner.partitions.stop().await;
     }
 
-    /// Refuses new calls from now on, and ends fetches that wait for records. Appends that were admitted continue.
+    /// Starts rejecting new requests, and completes fetches that are waiting for records. Admitted appends continue.
     pub fn drain(&self) {
         self.inner.is_draining.store(true, Ordering::Release);
         self.inner.draining.cancel();
     }
 
-    /// Answers another node that follows partitions of this node.
+    /// Handles a replication request from a node that follows partitions led by this node.
     pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerBody {
         self.inner.partitions.answer_peer(request).await
     }
@@ -228,7 +227,7 @@ impl Broker {
         self.inner.partitions.role_changes(topic)
     }
 
-    /// Whether [`Broker::drain`] was called.
+    /// Whether the node is shutting down and rejects new requests, because [`Broker::drain`] was called.
     pub fn is_draining(&self) -> bool {
         self.inner.is_draining.load(Ordering::Acquire)
     }
@@ -238,12 +237,11 @@ impl Broker {
         self.inner.draining.cancelled().await;
     }
 
-    /// The configuration of the node.
     pub fn config(&self) -> &BrokerConfig {
         &self.inner.config
     }
 
-    /// What reads need from the node.
+    /// The node-wide state that fetches and subscriptions need, such as the memory limit for responses.
     pub(crate) fn fetch_context(&self) -> &Arc<FetchContext> {
         &self.inner.fetch_context
     }
@@ -270,13 +268,13 @@ impl Broker {
         self.inner.metadata.borrow().image.topic(name).cloned().ok_or_else(|| Error::TopicNotFound(name.to_owned()))
     }
 
-    /// Whether this node may answer clients.
+    /// This node's lease: its time-limited permission from the quorum's voters to serve clients.
     pub(crate) fn node_lease(&self) -> &NodeLease {
         &self.inner.fetch_context.node_lease
     }
 
-    /// Waits briefly until all online nodes have the metadata of `version`. A client can then use a change through any
-    /// node.
+    /// Waits until this node's partitions reflect metadata `version`, and then up to 500 ms until all online nodes have
+    /// that version. A client can then use the change through any node.
     pub(crate) async fn spread(&self, version: u64) {
         self.partitions().wait_for_version(version).await;
         if let Some(controller) = self.controller() {
@@ -284,7 +282,7 @@ impl Broker {
         }
     }
 
-    /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
+    /// Updates the partition and disk-full metrics to match what `/v1/cluster` reports.
     pub fn show_health(&self) {
         self.inner.partitions.set_health_metrics();
         metrics::gauge!("tidegate_node_lease_valid").set(u8::from(!self.node_lease().is_expired()));
@@ -295,17 +293,16 @@ impl Broker {
         &self.inner.partitions
     }
 
-    /// The metadata quorum.
     pub(crate) fn quorum(&self) -> &dyn MetadataQuorum {
         self.inner.quorum.as_ref()
     }
 
-    /// The cluster's tasks on this node; `None` if the node accepts no peers.
+    /// The controller tasks on this node; `None` if the node has no peer listener.
     pub(crate) fn controller(&self) -> Option<&Arc<dyn ControllerHandle>> {
         self.inner.controller.as_ref()
     }
 
-    /// Answers a call that another node makes for a client. It is never passed on.
+    /// Handles a request that another node has forwarded for a client. The request is never forwarded again.
     pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
         let result = match request.kind {
             Kind::Group => self.groups().answer_peer(request).await,
@@ -316,17 +313,17 @@ impl Broker {
         PeerResponse { from: self.partitions().links().node(), result }
     }
 
-    /// The way to the leaders of all partitions.
+    /// Routes requests to partition leaders.
     pub(crate) fn leaders(&self) -> &Leaders {
         &self.inner.leaders
     }
 
-    /// The logs of all partitions.
+    /// Gives read access to the log of any partition, whichever node leads it.
     pub(crate) fn logs(&self) -> &Logs {
         &self.inner.fetch_context.logs
     }
 
-    /// The appends that wait for other nodes.
+    /// The appends that are waiting to be forwarded to other nodes.
     pub(crate) fn appends(&self) -> &Arc<AppendQueues> {
         &self.inner.appends
     }
@@ -341,7 +338,7 @@ impl Broker {
         &self.inner.queues
     }
 
-    /// The records that this node has read for queues.
+    /// The cache of records that this node has read for queues.
     pub(crate) fn chunks(&self) -> &Chunks {
         &self.inner.chunks
     }
@@ -351,12 +348,12 @@ impl Broker {
         &self.inner.transactions
     }
 
-    /// The indexes of the latest records of keys.
+    /// The indexes that map each key to its latest record.
     pub(crate) fn key_indexes(&self) -> &KeyIndexes {
         &self.inner.key_indexes
     }
 
-    /// The last hour of rates.
+    /// The throughput samples of the last hour.
     pub(crate) fn rates(&self) -> MutexGuard<'_, RateHistory> {
         self.inner.rates.lock()
     }
@@ -369,13 +366,13 @@ impl Broker {
         Arc::clone(&self.inner.metadata.borrow().image.accounts)
     }
 
-    /// A caller of this node. `host` is its address.
+    /// Creates the state in which a client's identity and permissions are cached. `host` is the client's address.
     pub(crate) fn caller(&self, identity: Identity, host: Option<IpAddr>) -> Arc<Caller> {
         let user_limits = self.limits().user_limits(identity.owner(), self.inner.clock.monotonic());
         Arc::new(Caller::new(identity, host, user_limits, self.inner.metadata.clone()))
     }
 
-    /// What the checks of callers need.
+    /// The node state that permission checks use.
     pub(crate) fn caller_context(&self) -> Context<'_> {
         let Inner { config, meters, clock, .. } = &*self.inner;
         Context { super_users: &config.super_users, meters, clock: clock.as_ref() }
@@ -393,12 +390,12 @@ impl Broker {
         &self.inner.audit_queue
     }
 
-    /// The producer ids that this node assigns.
+    /// The allocator with which this node assigns producer ids.
     pub(crate) fn producer_ids(&self) -> &ProducerIds {
         &self.inner.producer_ids
     }
 
-    /// What the callers of this node share.
+    /// The resource limits that all callers of this node share.
     pub(crate) fn limits(&self) -> &NodeLimits {
         self.inner.partitions.limits()
     }
@@ -412,7 +409,8 @@ impl Broker {
         }
     }
 
-    /// Stores this node's configs as those of the cluster, unless the cluster has had configs before.
+    /// Initializes the cluster-wide configs from this node's configs. Does nothing if the cluster already has its
+    /// configs.
     async fn seed_cluster_config(&self) -> Result<(), Error> {
         if self.metadata().image.config.is_some() {
             return Ok(());
@@ -420,7 +418,7 @@ impl Broker {
         let config = self.inner.config.cluster_config.clone();
         match self.propose_patiently(Command::SeedClusterConfig { config }).await? {
             Ok(_) | Err(CommandRejection::ClusterConfigExists) => Ok(()),
-            Err(rejection) => Err(Error::Internal(format!("the cluster got no configs: {rejection}"))),
+            Err(rejection) => Err(Error::Internal(format!("the initial cluster configs were rejected: {rejection}"))),
         }
     }
 }

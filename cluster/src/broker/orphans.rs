@@ -1,5 +1,5 @@
-//! Aborts the transactions that are open in a partition and unknown to their coordinator. Each would stop the
-//! partition's readers for ever.
+//! Aborts orphaned transactions, which are open in a partition but unknown to their coordinator. An orphan would
+//! otherwise block the partition's readers forever.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -15,17 +15,18 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Broker;
 
-/// The time between two looks. The coordinator is asked about the transactions that both have found.
+/// The time between scans for orphaned transactions, which are open in a partition but unknown to their coordinator.
+/// The coordinator is asked only about transactions that two consecutive scans found open.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
-/// The transactions of one question.
+/// The maximum number of transactions in one request to a coordinator.
 const QUESTION_MAX: usize = 1_000;
-/// The markers that are under way for one coordinator.
+/// The maximum number of abort markers in flight per coordinator.
 const MARKERS_MAX: usize = 64;
 
 impl Broker {
     pub(super) async fn abort_orphans(self) {
         let mut first_seen = HashMap::<OpenInPartition, Instant>::new();
-        // Each coordinator has its own task, so one that does not answer delays no other.
+        // Each coordinator has its own task, so an unresponsive coordinator does not delay the others.
         let mut questions = BTreeMap::<_, AbortOnDropHandle<()>>::new();
         loop {
             let now = Instant::now();
@@ -69,7 +70,7 @@ impl Broker {
         all
     }
 
-    /// Makes one attempt. The next look finds what is left.
+    /// Makes one attempt to abort the transactions that the coordinator does not know. The next scan retries failures.
     async fn abort_unknown(self, coordinator: Option<PartitionIndex>, open: Vec<OpenInPartition>) {
         for open in open.chunks(QUESTION_MAX) {
             let Some(Reply::Orphans { orphans, coordinator_epoch }) = self.ask(coordinator, open.to_vec()).await else {
@@ -90,7 +91,7 @@ impl Broker {
 
     async fn ask(&self, coordinator: Option<PartitionIndex>, open: Vec<OpenInPartition>) -> Option<Reply> {
         let Some(coordinator) = coordinator else {
-            // The log comes from Kafka, so nobody can commit these.
+            // The log was imported from Kafka, so no coordinator can commit these transactions.
             return Some(Reply::Orphans { orphans: open, coordinator_epoch: LeaderEpoch::ZERO });
         };
         let at = PartitionRef::new(&*self.topic(TRANSACTIONS_TOPIC).ok()?, coordinator);

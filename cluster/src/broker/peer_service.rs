@@ -1,4 +1,4 @@
-//! Answers the calls of other nodes: passes each to the part of this node that it concerns.
+//! Dispatches each request from another node to the component that handles it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +10,7 @@ use crate::membership::controller::ControllerHandle;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, MessageError, PeerError, PeerRequest, PeerResponse};
 
-/// What the peer listener calls. Calls about the metadata are answered while the broker starts.
+/// The request handler of the peer listener. It serves metadata requests even while the broker is starting.
 #[derive(Debug)]
 pub struct PeerService {
     controller: Arc<dyn ControllerHandle>,
@@ -18,17 +18,18 @@ pub struct PeerService {
 }
 
 impl PeerService {
-    /// The service of a node whose broker has not started yet.
+    /// Creates the handler for requests from other nodes. It serves only metadata requests until `set_broker` is
+    /// called.
     pub fn new(controller: Arc<dyn ControllerHandle>) -> Arc<Self> {
         Arc::new(Self { controller, broker: OnceLock::new() })
     }
 
-    /// Answers calls about partitions too from now on. Only the first call has an effect.
+    /// Starts serving requests about partitions as well. Only the first call has an effect.
     pub fn set_broker(&self, broker: &Broker) {
         self.broker.get_or_init(|| broker.clone());
     }
 
-    /// Answers an encoded request with an encoded response.
+    /// Handles an encoded request and returns the encoded response.
     ///
     /// # Errors
     /// [`MessageError`] if the request cannot be decoded.
@@ -44,7 +45,7 @@ impl PeerService {
             (Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, Some(broker)) => {
                 Box::pin(broker.answer_for_client(&request)).await
             }
-            // The caller expects the store of the partitions, which is not open yet.
+            // The request is addressed to the partition store, which is not open yet.
             (Kind::Replicate | Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, None) => {
                 PeerResponse { from, result: Err(PeerError::NotMe) }
             }

@@ -1,4 +1,5 @@
-//! Connects the coordinators of queues with the partitions: their checkpoints trim their logs, and retention asks them.
+//! Connects the queue coordinators to the partitions. A coordinator trims its own log after a checkpoint, and retention
+//! asks the coordinators which records the queues still need.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +22,13 @@ use crate::peer::message::Kind;
 use crate::replica_manager::{Holds, PartitionRegistry};
 use crate::subscription::FetchContext;
 
-/// A trim waits for the transactions that are open before its offset. If it gives up, the next checkpoint trims.
+/// After a queue coordinator has written a checkpoint of its state to its log, it deletes the earlier records. This is
+/// the maximum number of attempts while an open transaction prevents the deletion. If all fail, the records are deleted
+/// after the next checkpoint.
 const TRIM_ATTEMPTS: usize = 30;
 const TRIM_PAUSE: Duration = Duration::from_secs(1);
-/// How long retention waits for a queue.
+/// How long retention waits for a queue to report which records it still needs. A queue that does not respond in time
+/// is assumed to need all records.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Queues = Arc<Coordinators<QueueCoordinator>>;
@@ -39,7 +43,7 @@ pub(super) fn start(
         trim(Arc::clone(&own_context), it).boxed()
     })?;
 
-    // The coordinators have the partitions, so these must not keep the coordinators.
+    // A weak reference avoids a cycle, because the coordinators hold the partitions.
     let weak = Arc::downgrade(&queues);
     let metadata = context.metadata.clone();
     partitions.ask_before_retention(Box::new(move |topic| {
@@ -62,7 +66,7 @@ async fn trim(context: Arc<FetchContext>, Trim { partition, before }: Trim) -> C
     Call::Trimmed
 }
 
-/// What the queues of a topic still need. A queue that does not answer needs all records.
+/// The first offsets that a topic's queues still need. A queue that does not respond is assumed to need all records.
 async fn holds(queues: Option<Queues>, image: Arc<MetadataImage>, topic: Arc<Topic>) -> Holds {
     let reads = |queue: &&Arc<QueueDefinition>| {
         queue.settings.topics.contains(&topic.name)

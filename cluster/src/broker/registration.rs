@@ -1,5 +1,5 @@
-//! The commands that a broker proposes about itself: its registration, going online, the state of its replicas, and its
-//! controlled shutdown.
+//! The metadata commands that a broker proposes about itself: to register, to go online, to report the state of its
+//! replicas, and to perform a controlled shutdown.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use super::Broker;
 use crate::membership::node_lease::GRACE_PERIOD;
 use crate::partition::HAND_OVER_MAX;
 
-/// The pause before a command is proposed again.
+/// The pause before a metadata change is proposed to the controller again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The shortest time between two searches for logs to report.
+/// The minimum time between two checks for leaderless partitions whose log ends must be reported to the controller.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
-/// The interval at which a node looks for partitions that it cannot lead.
+/// How often a node checks whether it must give up leaderships, for example because a log has failed.
 const RESIGN_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a node that stops waits for a controller to name other leaders of its partitions.
+/// How long a stopping node waits for the controller to elect new leaders for its partitions.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Broker {
-    /// Has other in-sync replicas take over the partitions that this node leads, and takes it out of the in-sync
-    /// replicas. Call this before [`Broker::drain`]. Without a controller it gives up after some seconds.
+    /// Moves this node's leaderships to other in-sync replicas, and removes the node from the in-sync replicas. Call
+    /// this before [`Broker::drain`]. If no controller responds, it gives up after a few seconds.
     pub async fn hand_over(&self) {
         let Some(Node { node_id, broker_epoch, .. }) =
             self.own_node().filter(|_| self.metadata().image.nodes.len() > 1)
@@ -35,15 +35,15 @@ impl Broker {
         let proposing = self.propose_patiently(Command::StopNode { node_id, broker_epoch });
         let Ok(Ok(decision)) = timeout(STOP_TIMEOUT, proposing).await else {
             return tracing::warn!(
-                "no controller has moved the leaders of this node; that happens when the node is fenced"
+                "no controller responded in time; this node's partitions get new leaders once it is fenced"
             );
         };
 
         let Ok(version) = decision else { return };
 
-        // The second part is for the disk, which may still be busy at the end of a hand-over.
+        // The extra `STOP_TIMEOUT` allows for the disk, which may still be busy at the end of a hand-over.
         if timeout(HAND_OVER_MAX + STOP_TIMEOUT, self.partitions().wait_for_open_roles(version)).await.is_err() {
-            tracing::warn!("the node stops before all its partitions are handed over; their waiting writes fail");
+            tracing::warn!("stopping before all partitions are handed over; their pending writes will fail");
         }
     }
 
@@ -66,18 +66,18 @@ impl Broker {
         self.advertise_kafka().await
     }
 
-    /// Stores the node's address for Kafka's clients.
+    /// Stores in the cluster's metadata the address at which Kafka clients reach this node.
     async fn advertise_kafka(&self) -> Result<(), Error> {
         if let Some(address) = self.config().kafka_address.clone()
             && let Some(Node { node_id, broker_epoch, kafka_address: None, .. }) = self.own_node()
         {
-            // A rejection means that another process has registered. This one then registers again.
+            // A rejection means that another process has registered. This process then registers again.
             let _ = self.propose_patiently(Command::AdvertiseKafka { node_id, broker_epoch, address }).await?;
         }
         Ok(())
     }
 
-    /// Puts the node online after its logs are opened, and starts the tasks that keep it so.
+    /// Puts the node online once its logs are open, and starts the background tasks that keep it online.
     pub(super) async fn go_online(&self) -> Result<(), Error> {
         let lost = self.partitions().unreported_losses().clone().unwrap_or_default();
         self.unfence(lost).await?;
@@ -101,8 +101,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Returns when the node is not fenced. A node that sees its own fencing has current metadata, and reaches the
-    /// controller.
+    /// Asks the controller to unfence this node, and returns once it is unfenced. This is safe because a node that sees
+    /// its own fencing has current metadata and can reach the controller.
     async fn unfence(&self, lost: Vec<PartitionId>) -> Result<(), Error> {
         while let Some(node) = self.own_node().filter(|node| node.state == NodeState::Fenced) {
             if node.process != self.inner.process {
@@ -132,26 +132,26 @@ impl Broker {
                 return;
             }
             self.wait_for_links().await;
-            tracing::warn!("the controller has fenced this node; it goes online again");
+            tracing::warn!("the controller has fenced this node; asking to go online again");
             if let Err(error) = self.unfence(Vec::new()).await {
-                return tracing::error!(%error, "the node stays fenced");
+                return tracing::error!(%error, "failed to go online again, so the node stays fenced");
             }
             sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Waits until this node and all online nodes reach each other.
+    /// Waits until this node and every online node can reach each other.
     async fn wait_for_links(&self) {
         let cut = self.cut_links();
         if !cut.is_empty() {
-            tracing::warn!("this node stays fenced while its link to {} is cut", name_nodes(&cut));
+            tracing::warn!("this node stays fenced until it and {} can reach each other", name_nodes(&cut));
         }
         while !self.cut_links().is_empty() {
             sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Reports logs of partitions without a leader. Returns whether there were any.
+    /// Reports the log ends of leaderless partitions to the controller. Returns whether there was anything to report.
     async fn report_logs(&self) -> Result<bool, Error> {
         let image = self.metadata().image;
         let node_id = self.config().node_id;
@@ -170,26 +170,28 @@ impl Broker {
             changes.mark_unchanged();
             match self.report_logs().await {
                 Ok(true) => {}
-                // An error is impossible: the sender belongs to the partitions.
+                // This cannot fail, because the sender is owned by the partitions.
                 Ok(false) => _ = changes.changed().await,
-                Err(error) => return tracing::error!(%error, "the node reports no more logs"),
+                Err(error) => return tracing::error!(%error, "stopped reporting log ends to the controller"),
             }
             // A failover changes thousands of roles, and each report looks at all partitions.
             sleep(REPORT_PAUSE).await;
         }
     }
 
-    /// Brings the changes of in-sync replicas to the controller, as many as have gathered in one command.
+    /// Proposes pending changes of the in-sync replicas to the controller, batching them into as few commands as
+    /// possible.
     async fn propose_in_sync(self) {
         loop {
             let changes = self.partitions().proposals().take().await;
             if let Err(error) = self.propose_patiently(Command::AlterInSync { changes }).await {
-                return tracing::error!(%error, "the in-sync replicas of this node's partitions do not change any more");
+                return tracing::error!(%error, "this node can no longer change its partitions' in-sync replicas");
             }
         }
     }
 
-    /// Gives up the partitions whose logs have failed on this node.
+    /// Resigns the leadership of partitions whose logs on this node are damaged or have failed, or whose disk is
+    /// stalled or full.
     pub(super) async fn resign(self) {
         loop {
             sleep(RESIGN_INTERVAL).await;
@@ -205,7 +207,7 @@ impl Broker {
         }
     }
 
-    /// Replicates damaged replicas again. This waits for the disk, so it is not a part of [`Broker::resign`].
+    /// Re-replicates damaged replicas. This waits for the disk, so it runs separately from [`Broker::resign`].
     async fn replace_damaged(self) {
         loop {
             sleep(RESIGN_INTERVAL).await;
@@ -225,7 +227,7 @@ impl Broker {
         self.partitions().discard().await;
     }
 
-    /// Proposes a command that may be applied twice, until the quorum decides it.
+    /// Retries a proposal until the quorum accepts or rejects it. The command must be safe to apply twice.
     ///
     /// # Errors
     /// [`Error::Quorum`] if the metadata store of this node has stopped.

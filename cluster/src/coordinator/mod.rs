@@ -1,4 +1,5 @@
-//! Runs a [`StateMachine`] on each partition of its topic that this node leads, and calls it from any node.
+//! The runtime of the group, transaction and queue coordinators. It runs a [`StateMachine`] for each partition of the
+//! coordinator's internal topic that this node leads, and routes calls to it from any node.
 
 mod task;
 
@@ -25,16 +26,16 @@ use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::replica_manager::PartitionRegistry;
 use crate::subscription::FetchContext;
 
-/// How long a call waits for the task of a partition that this node has just got.
+/// How long a call waits for the coordinator task to start after this node has become the partition's leader.
 const TASK_WAIT: Duration = Duration::from_secs(5);
 
-/// The coordinators of one kind.
+/// The coordinators of one kind (groups, transactions or queues), one per partition of their internal topic.
 pub(crate) struct Coordinators<M: StateMachine> {
-    /// The kind of the messages that carry calls between nodes.
+    /// The request type with which calls to these coordinators are forwarded between nodes.
     kind: Kind,
     leaders: Arc<Leaders>,
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
-    /// Starts and ends the tasks.
+    /// Starts and stops the coordinator tasks as leadership changes.
     supervisor: AbortOnDropHandle<()>,
 }
 
@@ -43,7 +44,7 @@ struct Task<M: StateMachine> {
     handle: AbortOnDropHandle<()>,
 }
 
-/// Who gets a call without an answer, if the leader of its partition changes on the way.
+/// Whether a notification is sent only to the current leader, or is retried with a new leader if leadership changes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Recipient {
     PresentLeader,
@@ -51,7 +52,7 @@ pub(crate) enum Recipient {
 }
 
 impl<M: StateMachine> Coordinators<M> {
-    /// Starts and ends tasks as the node becomes the leader of their partitions, and loses them.
+    /// Starts a supervisor that runs a coordinator task for each partition while this node leads it.
     pub(crate) fn start(
         kind: Kind,
         registry: &Arc<PartitionRegistry>,
@@ -73,7 +74,7 @@ impl<M: StateMachine> Coordinators<M> {
         Ok(Arc::new(Self { kind, leaders: Arc::clone(&context.leaders), tasks, supervisor }))
     }
 
-    /// Ends all tasks.
+    /// Stops all coordinator tasks of this kind on this node.
     pub(crate) fn stop(&self) {
         self.supervisor.abort();
         self.tasks.borrow().values().for_each(|task| task.handle.abort());
@@ -84,11 +85,11 @@ impl<M: StateMachine> Coordinators<M> {
         self.leaders.of(at).is_ok_and(|leader| self.leaders.is_me(leader.node))
     }
 
-    /// Calls a coordinator on any node. While its partition has no leader, the call waits for one.
+    /// Calls a coordinator on any node. If its partition has no leader, the call waits for an election.
     ///
     /// # Errors
-    /// The call's own, [`Error::Overloaded`] and [`Error::LeaderUnavailable`]: nothing was changed. After the error of
-    /// a write, the change may have been made.
+    /// Nothing was changed after an error from the state machine, [`Error::Overloaded`] or
+    /// [`Error::LeaderUnavailable`]. After a write error, the change may have been made.
     pub(crate) async fn call(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
         if self.leaders.is_alone() {
             return self.call_once(at, call).await;
@@ -108,7 +109,7 @@ impl<M: StateMachine> Coordinators<M> {
         }
     }
 
-    /// One attempt of [`Coordinators::call`].
+    /// Like [`Coordinators::call`], but makes a single attempt to reach the coordinator, without retries.
     pub(crate) async fn call_once(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
         let leader = self.leaders.of(at)?;
         if self.leaders.is_me(leader.node) {
@@ -119,7 +120,7 @@ impl<M: StateMachine> Coordinators<M> {
         M::Reply::from_json(reply.json()).map_err(unreadable_reply)
     }
 
-    /// Sends a call whose answer does not matter, and that may be lost.
+    /// Sends a call without waiting for its response. The call may be lost.
     pub(crate) fn notify(self: &Arc<Self>, at: &PartitionRef, call: M::Call, recipient: Recipient) {
         if !self.is_local(at) {
             let this = Arc::clone(self);
@@ -135,7 +136,7 @@ impl<M: StateMachine> Coordinators<M> {
         }
     }
 
-    /// Answers the call of another node. It is never passed on.
+    /// Handles a call that another node has forwarded. The call is never forwarded again.
     pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
         let ((at, call), _): ((PartitionRef, Box<RawValue>), _) = self.leaders.receive(request).await?;
         let call =
@@ -175,7 +176,8 @@ async fn supervise<M: StateMachine>(
         let mut earlier = None;
         tasks.send_modify(|tasks| earlier = tasks.remove(&index));
         if let Some(Task { handle, .. }) = earlier {
-            // It may be about to queue an append, which the next machine has to replay.
+            // Wait for the old task to exit: it may be about to queue an append, which the next state machine must
+            // replay.
             handle.abort();
             let _ = handle.await;
         }

@@ -1,11 +1,11 @@
-//! The task that owns the state machine of one partition. It is the only writer of that partition.
+//! The task that owns one partition's coordinator state machine. It is the only writer of that partition.
 //!
 //! ```text
-//!   calls ─> queue ─> all that wait are decided ─> one append ─> high watermark ─> answers, effects
+//!   calls ─> queue ─> process as one batch ─> one append ─> high watermark ─> responses, effects
 //! ```
 //!
-//! An answer leaves only when the records that it depends on are acknowledged. If an append fails, the log has another
-//! state than the memory, so the task reads the log again.
+//! A response is sent only after the records that it depends on are acknowledged. If an append fails, the state in
+//! memory no longer matches the log, so the task reloads it from the log.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,26 +28,27 @@ use crate::limits::{Limit, LimitKind};
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
 
-/// Calls that wait for one coordinator.
+/// The maximum number of calls queued for one coordinator.
 const QUEUE_MAX: usize = 20_000;
-/// Calls that are decided together.
+/// The maximum number of requests that a coordinator processes together and writes in one append.
 const BATCH_CALLS: usize = 1_000;
-/// After this many records, a step takes no more calls.
+/// A coordinator stops adding requests to one append once they have produced this many records.
 const BATCH_RECORDS: usize = 5_000;
-/// The same for the bytes of large records. The partition would refuse a much larger append.
+/// A coordinator stops adding requests to one append once their records total about this many bytes, because the
+/// partition would reject a much larger append. Record types that are always small are not counted.
 const BATCH_BYTES: usize = 16 << 20;
-/// How long an append may take before the log is read again.
+/// How long a coordinator waits for an append before it gives up and reloads its state from the log.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait before the log is read again after an error.
+/// How long a coordinator waits after an error before it reloads its state from the log.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// How long a call waits for its answer.
+/// How long a call waits for its response.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Carries out an effect, and returns the call that reports its result.
+/// Runs a side effect that the state machine has requested, and returns the call that reports the result to it.
 pub(super) type RunEffect<M> =
     Arc<dyn Fn(<M as StateMachine>::Effect) -> BoxFuture<'static, <M as StateMachine>::Call> + Send + Sync>;
 
-/// A call in the queue.
+/// A request that is waiting for the coordinator task.
 struct Queued<M: StateMachine> {
     call: M::Call,
     waiter: Option<Waiter<M::Reply>>,
@@ -55,19 +56,20 @@ struct Queued<M: StateMachine> {
 
 struct Waiter<R> {
     answer: oneshot::Sender<Result<Answer<R>, Error>>,
-    /// Set before the call is decided.
+    /// Set just before the state machine processes the call.
     is_begun: Arc<AtomicBool>,
 }
 
 impl<R> Waiter<R> {
-    /// Returns whether the caller still waits. If not, its call must change nothing.
+    /// Marks the request as started, and returns whether its sender is still waiting. If not, the request must change
+    /// nothing.
     fn begin(&self) -> bool {
         self.is_begun.store(true, Ordering::SeqCst);
         !self.answer.is_closed()
     }
 }
 
-/// The way to the task of one partition.
+/// The handle for sending calls to one partition's coordinator task.
 pub(super) struct CallQueue<M: StateMachine>(mpsc::Sender<Queued<M>>);
 
 impl<M: StateMachine> Clone for CallQueue<M> {
@@ -77,7 +79,7 @@ impl<M: StateMachine> Clone for CallQueue<M> {
 }
 
 impl<M: StateMachine> CallQueue<M> {
-    /// Answers a call when the records that it has made are acknowledged.
+    /// Queues a call, and returns its response once the records that it produced are acknowledged.
     pub(super) async fn answer(&self, call: M::Call) -> Result<M::Reply, Error> {
         let (answer, mut result) = oneshot::channel();
         let is_begun = Arc::new(AtomicBool::new(false));
@@ -88,7 +90,7 @@ impl<M: StateMachine> CallQueue<M> {
         })?;
 
         let Ok(Ok(answer)) = tokio::time::timeout(CALL_TIMEOUT, &mut result).await else {
-            // From here on the call does not begin any more.
+            // Once the channel is closed, the task will not start the call.
             result.close();
             return Err(if is_begun.load(Ordering::SeqCst) { Error::WriteTimeout } else { Error::LeaderUnavailable });
         };
@@ -104,7 +106,7 @@ impl<M: StateMachine> CallQueue<M> {
         }
     }
 
-    /// Queues a call without an answer. It is left out if the queue is full.
+    /// Queues a call that needs no response. The call is dropped if the queue is full.
     pub(super) fn notify(&self, call: M::Call) {
         let _ = self.0.try_send(Queued { call, waiter: None });
     }
@@ -137,7 +139,7 @@ struct CoordinatorTask<M: StateMachine> {
     context: Arc<FetchContext>,
     limits: Limits,
     metadata: watch::Receiver<VersionedImage>,
-    /// The metadata that the machine has.
+    /// The metadata that was last given to the state machine.
     image: Arc<MetadataImage>,
     machine: M,
     run_effect: RunEffect<M>,
@@ -170,7 +172,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
         }
     }
 
-    /// The result of an effect that has ended.
+    /// Returns the result of a finished side effect, such as sending markers, as a request to the state machine.
     fn next_result(&mut self) -> Option<Queued<M>> {
         Some(Queued { call: self.effects.try_join_next()?.ok()?, waiter: None })
     }
@@ -187,29 +189,30 @@ impl<M: StateMachine> CoordinatorTask<M> {
         }
     }
 
-    /// Decides the calls that wait, writes their records and sends the answers. Returns false if the write failed.
+    /// Processes the waiting calls, writes their records and sends the responses. Returns false if the write failed.
     async fn run_batch(&mut self, first: Option<Queued<M>>, queue: &mut mpsc::Receiver<Queued<M>>) -> bool {
         let image = Arc::clone(&self.metadata.borrow_and_update().image);
         let mut batch = self.begin_batch();
-        // Most machines of a node are empty.
+        // Skip the refresh for idle, empty state machines, which are the majority on a node.
         if !Arc::ptr_eq(&image, &self.image) && (first.is_some() || !self.machine.is_empty()) {
             self.image = Arc::clone(&image);
             self.machine.refresh(image, &mut batch);
         }
 
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut bytes = 0;
         let mut next = first;
         while let Some(Queued { call, waiter }) = next {
             if waiter.as_ref().is_none_or(Waiter::begin) {
                 let before = batch.records.len();
-                answers.push((waiter, self.machine.answer(call, &mut batch)));
+                responses.push((waiter, self.machine.answer(call, &mut batch)));
                 bytes += batch.records.iter().skip(before).map(M::large_bytes).sum::<usize>();
             }
-            let is_full = answers.len() >= BATCH_CALLS || batch.records.len() >= BATCH_RECORDS || bytes >= BATCH_BYTES;
+            let is_full =
+                responses.len() >= BATCH_CALLS || batch.records.len() >= BATCH_RECORDS || bytes >= BATCH_BYTES;
             next = if is_full { None } else { self.next_result().or_else(|| queue.try_recv().ok()) };
         }
-        // Afterwards, because calls that renew a time limit may have waited.
+        // Expire only after the queue is drained, because a queued call may renew a deadline.
         if queue.is_empty() {
             self.machine.expire(&mut batch);
         }
@@ -220,7 +223,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
         if let Err(error) = &written {
             tracing::warn!(partition = %self.partition.id(), %error, "changes of a coordinator were not written; reading the log again");
         }
-        for (waiter, answer) in answers {
+        for (waiter, answer) in responses {
             if let Some(waiter) = waiter {
                 let _ = waiter.answer.send(written.clone().and(answer));
             }
@@ -228,8 +231,8 @@ impl<M: StateMachine> CoordinatorTask<M> {
         is_written
     }
 
-    /// Appends the records of a step, and waits until the high watermark has passed them. They are one append, so the
-    /// partition cannot refuse a record and take a later one.
+    /// Appends the records that a batch of requests has produced, and waits until they are below the high watermark.
+    /// They form one append, so the partition cannot reject one record and accept a later one.
     async fn write(&mut self, batch: &CallBatch<M::Record>) -> Result<(), Error> {
         if batch.records.is_empty() {
             return Ok(());
@@ -237,7 +240,8 @@ impl<M: StateMachine> CoordinatorTask<M> {
 
         let batches = batches::encode::<M>(batch, &self.limits)?;
         let bytes = batches.iter().map(RecordBatch::len).sum();
-        // One step is written at a time. Within the node's limit, clients could make the machine lose its state.
+        // A private limit is enough, because only one batch is written at a time. Clients could exhaust the node's
+        // limit, and the failed append would make the state machine lose its state.
         let memory = Limit::new(LimitKind::Requests, bytes);
         let append = self.partition.reserve(bytes, &memory)?.send_unchecked(batches, bytes);
         let receipt = append.wait(APPEND_TIMEOUT).await?;
@@ -245,7 +249,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
         Ok(())
     }
 
-    /// Reads the state from the log.
+    /// Rebuilds the coordinator's state by replaying its partition's log.
     async fn load(&mut self) -> Result<(), Error> {
         self.effects = JoinSet::new();
         let end = self.settled_end().await?;
@@ -267,7 +271,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
         self.write(&batch).await
     }
 
-    /// Applies the batches at `offsets`, which end at `bound`.
+    /// Applies the records at `offsets` to the state machine. `bound` says how far the log may be read.
     async fn replay(&self, machine: &mut M, mut offsets: Range<Offset>, bound: ReadBound) -> Result<(), Error> {
         let from = vec![(Log::Local(Arc::clone(&self.partition)), StartPosition::Offset(offsets.start.get()))];
         let mut log =
@@ -286,9 +290,11 @@ impl<M: StateMachine> CoordinatorTask<M> {
         Ok(())
     }
 
-    /// Waits until all records of the log can be read, and returns its end. This task is the only writer.
+    /// Waits until all records of the log are readable, and returns the log end offset. That offset is final, because
+    /// this task is the only writer.
     async fn settled_end(&self) -> Result<Offset, Error> {
-        // An append of an earlier machine may still be queued. A lookup waits behind it, and a job behind its write.
+        // The previous state machine may still have an append queued. The lookup waits until that append has left the
+        // queue, and the empty job waits until it is written.
         self.partition.find_duplicate(Vec::new()).await?;
         self.partition.with_log(|_| ()).await?;
 
@@ -303,7 +309,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
     }
 }
 
-/// Waits until a time; for ever if there is none.
+/// Sleeps until `time`, or forever if it is `None`.
 async fn at(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,

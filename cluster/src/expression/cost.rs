@@ -1,9 +1,9 @@
-//! What an expression may spend on one record. The cost depends only on the expression and the record, so the result is
-//! the same on each node and under any load.
+//! Limits the work that a filter expression may do for one record. The cost depends only on the expression and the
+//! record, so the result is the same on every node and under any load.
 //!
-//! The crate `cel` counts nothing. So an expression is rewritten to pass values through functions: [`OPERAND`] and
-//! [`INDEX`] pay for the bytes of a value before it is read or copied, and [`RANGE`] pays for all rounds of a loop
-//! before it starts.
+//! The `cel` crate has no cost accounting, so each expression is rewritten to pass its values through metering
+//! functions. [`OPERAND`] and [`INDEX`] charge for a value's bytes before it is read or copied, and [`RANGE`] charges
+//! for all iterations of a loop before it starts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,14 +13,14 @@ use cel::common::types::{CelBytes, CelDouble, CelInt, CelList, CelMap, CelString
 use cel::common::value::{CowVal, Val};
 use cel::{Context, DeclarationError, ExecutionError, FunctionContext, IdedExpr};
 
-/// The nodes of the syntax tree that loops may evaluate.
+/// The maximum number of syntax tree nodes that loops may evaluate for one record.
 const STEPS_MAX: usize = 1_000_000;
-/// The bytes that may be built, read or copied. All that an evaluation allocates is among them.
+/// The maximum number of bytes that one evaluation may build, read or copy. This includes all its allocations.
 const BYTES_MAX: usize = 64 << 20;
-/// The memory of a list's element, or of a map's key or value, without its content.
+/// The bytes charged for each list element, map key and map value, in addition to its content.
 pub(super) const ELEMENT_BYTES: usize = 64;
 
-/// No expression can spell these names.
+/// The names of the metering functions. They are not valid identifiers, so users cannot call them.
 const OPERAND: &str = "#operand";
 const INDEX: &str = "#index";
 const RANGE: &str = "#range";
@@ -28,7 +28,7 @@ const RANGE: &str = "#range";
 type Function =
     Box<dyn for<'c, 'v> Fn(&mut FunctionContext<'c, 'v>) -> Result<CowVal<'c, 'v>, ExecutionError> + Send + Sync>;
 
-/// What the current record has cost so far.
+/// The steps and bytes that evaluating a filter has used so far for the current record.
 #[derive(Debug, Default)]
 pub(super) struct Cost {
     steps: AtomicUsize,
@@ -45,26 +45,26 @@ impl Cost {
         self.steps.load(Ordering::Relaxed) > STEPS_MAX || self.bytes.load(Ordering::Relaxed) > BYTES_MAX
     }
 
-    /// Returns whether the evaluation may go on.
+    /// Charges for `bytes`. Returns whether the evaluation is still within its limits.
     pub(super) fn add_bytes(&self, bytes: usize) -> bool {
         add(&self.bytes, bytes);
         !self.is_exceeded()
     }
 
-    /// Ends the evaluation.
+    /// Marks the limit as exceeded, which stops the evaluation.
     pub(super) fn exceed(&self) {
         add(&self.steps, usize::MAX);
     }
 
     fn add_value<'c, 'v>(&self, value: CowVal<'c, 'v>) -> Result<CowVal<'c, 'v>, ExecutionError> {
-        // Measuring a value takes time too.
+        // Check the limit first, because measuring a value takes time too.
         if self.is_exceeded() || !self.add_bytes(content_bytes(&*value)) {
             return Err(failure());
         }
         Ok(value)
     }
 
-    /// Adds the functions that rewritten expressions call.
+    /// Registers the metering functions, which a compiled filter calls to count its own cost.
     pub(super) fn declare(self: &Arc<Self>, functions: &mut Context<'_, '_>) -> Result<(), DeclarationError> {
         let cost = Arc::clone(self);
         let operand: Function = Box::new(move |call| cost.add_value(call.args.pop().ok_or_else(failure)?));
@@ -91,7 +91,7 @@ impl Cost {
     }
 }
 
-/// One thread evaluates at a time, so the sum needs no atomic update.
+/// Adds to a cost counter. The update need not be atomic, because only one thread evaluates at a time.
 fn add(counter: &AtomicUsize, more: usize) {
     counter.store(counter.load(Ordering::Relaxed).saturating_add(more), Ordering::Relaxed);
 }
@@ -115,7 +115,7 @@ fn content_bytes(value: &dyn Val) -> usize {
     }
 }
 
-/// A loop over a map visits its keys, in an order that differs each time. A loop can end early, so its cost would too.
+/// Puts a map's keys in a fixed order. A loop can exit early, so a random iteration order would make its cost vary.
 fn in_fixed_order<'c, 'v>(range: CowVal<'c, 'v>) -> CowVal<'c, 'v> {
     let Some(map) = range.downcast_ref::<CelMap<'v>>() else { return range };
     let mut keys = Vec::from_iter(map.inner().keys());
@@ -123,7 +123,8 @@ fn in_fixed_order<'c, 'v>(range: CowVal<'c, 'v>) -> CowVal<'c, 'v> {
     CowVal::owned(CelList::from(Vec::from_iter(keys.into_iter().map(|key| key.inner().clone_as_boxed()))))
 }
 
-/// Makes `node` pay for its value, unless that is small or was paid for when it was built.
+/// Wraps `node` in a metering call that adds the size of its value to the filter's cost. The node is left unchanged if
+/// its value is small or was already counted when it was built.
 pub(super) fn count_operand(node: &mut IdedExpr) {
     let is_free = match &node.expr {
         // The evaluator recognises the result of a loop by its plain name, and then appends to it in place.
@@ -141,27 +142,29 @@ pub(super) fn count_operand(node: &mut IdedExpr) {
     }
 }
 
-/// Makes the index of `list[index]` pay for its value.
+/// Wraps the index in `list[index]` in a metering call that adds its size to the filter's cost.
 pub(super) fn count_index(index: &mut IdedExpr) {
     if !matches!(index.expr, Expr::Literal(LiteralValue::Int(_) | LiteralValue::String(_))) {
         wrap(index, INDEX, None);
     }
 }
 
-/// Makes the right side of a sum pay for its value. Adding a map to a list appends its keys, as a loop visits them.
+/// Rewrites the right operand of `+` to charge for its value. Adding a map to a list appends the map's keys, in the
+/// order in which a loop visits them.
 pub(super) fn count_addend(addend: &mut IdedExpr) {
     if !matches!(addend.expr, Expr::Literal(_) | Expr::List(_)) {
         count_range(addend, 0);
     }
 }
 
-/// Makes the `range` of a loop pay for its value, and for `steps` in each round.
+/// Wraps a loop's `range` in a metering call that adds its size, and `steps` per iteration, to the filter's cost.
 pub(super) fn count_range(range: &mut IdedExpr, steps: usize) {
     let steps = LiteralValue::Int(i64::try_from(steps).unwrap_or(i64::MAX).into());
     wrap(range, RANGE, Some(IdedExpr { id: 0, expr: Expr::Literal(steps) }));
 }
 
-/// The steps of a node without its children. A long text counts for more, because a round may copy it.
+/// How many steps one syntax tree node, without its children, counts against a filter's cost limit. A long string costs
+/// more, because each loop iteration may copy it.
 pub(super) fn steps_of(node: &IdedExpr) -> usize {
     let bytes = match &node.expr {
         Expr::Literal(LiteralValue::String(text)) => text.inner().len(),

@@ -1,5 +1,5 @@
-//! Reads a record's value for an expression. Most of the time goes into building the fields, so it builds only those
-//! that the expression names. The others are checked like them.
+//! Parses a record's JSON value for a filter expression. Building the fields takes most of the time, so only the fields
+//! that the expression uses are built. The other fields are still validated in the same way.
 
 use std::collections::HashMap;
 
@@ -8,24 +8,24 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 
 use super::cost::{Cost, ELEMENT_BYTES};
 
-/// The memory of the smallest hash table, which even an object with one field has.
+/// The bytes charged for each JSON object: the size of the smallest hash table, which even one field needs.
 const OBJECT_BYTES: usize = 4 * ELEMENT_BYTES;
 
-/// The value, or only the `fields` of an object. `None` if the bytes are no JSON, or if their lists and
-/// objects exceed the `cost`. Those take many times the memory of their text.
+/// Parses the whole value, or only the given `fields` of an object. Returns `None` if the bytes are not JSON, or if
+/// their lists and objects, which take many times the memory of their text, exceed the `cost` limit.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>, cost: &Cost) -> Option<Value> {
     let mut reader = serde_json::Deserializer::from_str(std::str::from_utf8(bytes).ok()?);
     let value = Reader { wanted: fields.map_or(Wanted::All, Wanted::Fields), cost }.deserialize(&mut reader).ok()?;
     reader.end().ok().map(|()| value)
 }
 
-/// What is built of a value.
+/// Which parts of a JSON value the parser builds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wanted<'a> {
     All,
-    /// These fields of an object, and all of another value.
+    /// If the JSON value is an object, only the listed fields are built. Any other value is built in full.
     Fields(&'a [String]),
-    /// The result has no meaning.
+    /// The value is only validated, and the result is a placeholder.
     Nothing,
 }
 
@@ -142,7 +142,7 @@ impl Visitor<'_> for Name<'_> {
 mod tests {
     use super::*;
 
-    /// Otherwise one more condition could add a match.
+    /// Validity must not depend on which fields are built. Otherwise adding a condition could make more records match.
     #[test]
     fn other_fields_decide_alike_whether_a_value_is_json() {
         let nested = |levels| "[".repeat(levels) + &"]".repeat(levels);

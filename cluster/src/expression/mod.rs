@@ -1,4 +1,5 @@
-//! Expressions in the Common Expression Language (CEL), with a limit on their [`cost`] for each record.
+//! Compiles and evaluates record filters in the Common Expression Language (CEL), with a limit on their [`cost`] per
+//! record.
 
 mod cost;
 mod json;
@@ -25,13 +26,13 @@ use self::cost::{Cost, count_addend, count_index, count_operand, count_range, st
 use self::needed_text::{NeededText, is_value};
 
 const SOURCE_BYTES_MAX: usize = 2_000;
-/// The depth of the syntax tree. Evaluation is recursive.
+/// The maximum depth of the syntax tree, which is limited because evaluation is recursive.
 const DEPTH_MAX: u16 = 64;
 const PATTERNS_MAX: usize = 4;
-/// The memory of a compiled pattern, and again of its states.
+/// The memory limit for a compiled regular expression. Its state cache has a separate limit of the same size.
 const PATTERN_BYTES: usize = 512 << 10;
-/// The large classes in all patterns with the flag `i`. Compiling one visits each of its characters, which takes up to
-/// 7 ms.
+/// The maximum number of large character classes in all case-insensitive patterns of an expression. Compiling such a
+/// class visits each of its characters, which takes up to 7 ms.
 const FOLDED_CLASSES_MAX: usize = 2;
 
 const VARIABLES: [&str; 8] = ["key", "value", "text", "headers", "partition", "offset", "timestamp", "tombstone"];
@@ -41,19 +42,19 @@ const FUNCTIONS: [&str; 11] =
 
 static STANDARD: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// An expression needs too many steps or bytes for the record at this offset.
+/// The error for a filter that exceeds its step or memory limit on the record at this offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooExpensive(pub Offset);
 
-/// A checked expression. It evaluates one record at a time.
+/// A compiled filter expression. It evaluates one record at a time.
 pub struct Expression {
     tree: IdedExpr,
     needed_text: Option<NeededText>,
-    /// The name in each `value.name`.
+    /// The field names that the expression accesses as `value.name`.
     fields: Vec<String>,
-    /// How often `value` occurs, with a name or without.
+    /// How many times the expression mentions `value`. If every mention names a field, only those fields are parsed.
     uses_of_value: usize,
-    /// The standard functions, and one for each pattern.
+    /// The functions that the expression can call: the standard ones, and a matcher for each regular expression.
     functions: Context<'static, 'static>,
     patterns: Vec<Arc<Pattern>>,
     pattern_bytes: usize,
@@ -70,13 +71,13 @@ impl std::fmt::Debug for Expression {
 }
 
 impl Expression {
-    /// Checks an expression.
+    /// Parses and validates an expression.
     ///
     /// # Errors
-    /// A sentence about what is wrong with `source`.
+    /// A message that says what is wrong with `source`.
     pub fn compile(source: &str) -> Result<Self, String> {
         if source.len() > SOURCE_BYTES_MAX {
-            return Err(format!("an expression has at most {SOURCE_BYTES_MAX} bytes"));
+            return Err(format!("an expression may have at most {SOURCE_BYTES_MAX} bytes"));
         }
         let parsed = PrattParser::new().max_recursion_depth(DEPTH_MAX / 2).parse(source).map_err(|errors| {
             errors
@@ -106,16 +107,16 @@ impl Expression {
         Ok(Self { tree, needed_text: NeededText::of(&parsed), ..expression })
     }
 
-    /// An estimate of its memory in bytes.
+    /// The estimated memory use of the expression, in bytes.
     pub fn memory(&self) -> usize {
         (64 << 10) + self.pattern_bytes + self.needed_text.as_ref().map_or(0, NeededText::memory)
     }
 
-    /// Checks the names in `node`, compiles its patterns, and makes it count its cost. `bound` are the variables of
-    /// enclosing loops. Returns the steps of one evaluation, without the rounds of loops.
+    /// Validates the names in `node`, compiles its patterns, and adds cost metering. `bound` lists the variables of the
+    /// enclosing loops. Returns the number of steps in one evaluation, excluding loop iterations.
     fn prepare(&mut self, node: &mut IdedExpr, bound: &[&str], depth: u16) -> Result<usize, String> {
         if depth > DEPTH_MAX {
-            return Err(format!("an expression has at most {DEPTH_MAX} levels"));
+            return Err(format!("an expression may be nested at most {DEPTH_MAX} levels deep"));
         }
 
         let mut steps = steps_of(node);
@@ -130,7 +131,7 @@ impl Expression {
                 Vec::new()
             }
             Expr::Ident(name) => {
-                return Err(format!("there is no variable '{name}'; there are {}", VARIABLES.join(", ")));
+                return Err(format!("there is no variable '{name}'; use one of {}", VARIABLES.join(", ")));
             }
             Expr::Select(select) => {
                 self.fields.extend(is_value(&select.operand).then(|| select.field.clone()));
@@ -165,7 +166,7 @@ impl Expression {
                 count_range(&mut each.iter_range, 1 + round);
                 Vec::new()
             }
-            Expr::Struct(_) | Expr::Unspecified => return Err("a filter has no message types".to_owned()),
+            Expr::Struct(_) | Expr::Unspecified => return Err("filters do not support message types".to_owned()),
         };
 
         for (place, child) in children.into_iter().enumerate() {
@@ -183,7 +184,7 @@ impl Expression {
         let name = call.func_name.as_str();
         if name != "matches" {
             let is_operator = name.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-            let unknown = || format!("there is no function '{name}'; there are {} and matches", FUNCTIONS.join(", "));
+            let unknown = || format!("there is no function '{name}'; use one of {} or matches", FUNCTIONS.join(", "));
             return (is_operator || FUNCTIONS.contains(&name)).then_some(()).ok_or_else(unknown);
         }
         let pattern = call.args.pop().map(|pattern| pattern.expr);
@@ -192,13 +193,14 @@ impl Expression {
             (pattern, call.args.len(), self.patterns.len())
         else {
             return Err(format!(
-                "matches takes a text and a literal pattern, and is used at most {PATTERNS_MAX} times"
+                "the function matches needs a string and a literal pattern, and may be used at most {PATTERNS_MAX} \
+                 times in one filter"
             ));
         };
         self.folded_classes += FoldedClasses::of(pattern.inner());
         if self.folded_classes > FOLDED_CLASSES_MAX {
             return Err(format!(
-                r"patterns with (?i) have at most {FOLDED_CLASSES_MAX} large classes, such as [\w-] or \pL"
+                r"patterns with (?i) may have at most {FOLDED_CLASSES_MAX} large classes, such as [\w-] or \pL"
             ));
         }
         // A lazy DFA that gives up when its memory is full takes linear time. Other engines can take seconds for one
@@ -227,7 +229,7 @@ impl Expression {
         self.functions.add_function(&call.func_name, matches).map_err(|error| error.to_string())
     }
 
-    /// The result for a record; `None` if it is an error, or no boolean.
+    /// Evaluates the expression for a record. Returns `None` if evaluation fails or the result is not a boolean.
     ///
     /// # Errors
     /// [`TooExpensive`].
@@ -269,7 +271,7 @@ impl Expression {
 struct Pattern {
     automaton: DFA,
     states: Mutex<Cache>,
-    /// Whether a search has needed more states than fit.
+    /// Whether a search has overflowed the pattern's state cache.
     is_full: AtomicBool,
 }
 
@@ -280,7 +282,8 @@ impl Pattern {
     }
 }
 
-/// Counts the large classes of a pattern, and finds out whether it has the flag `i`.
+/// Counts a regular expression's large character classes and detects the case-insensitive flag, because that
+/// combination is slow to compile.
 #[derive(Default)]
 struct FoldedClasses {
     count: usize,
@@ -288,7 +291,7 @@ struct FoldedClasses {
 }
 
 impl FoldedClasses {
-    /// 0 for an invalid pattern.
+    /// Counts the large character classes of a case-insensitive pattern. Returns 0 for an invalid pattern.
     fn of(pattern: &str) -> usize {
         ast::parse::Parser::new()
             .parse(pattern)
@@ -329,11 +332,11 @@ impl ast::Visitor for FoldedClasses {
     }
 }
 
-/// The variables for one record. Each is computed at its first use.
+/// The variables that a filter can read for one record, such as `value`. Each is computed on first use.
 struct Variables<'a> {
     partition: PartitionIndex,
     record: &'a Record<'a>,
-    /// The only fields of the value that are used, if that is known.
+    /// The fields of the JSON value that the filter reads; `None` if it may need the whole value.
     fields: Option<&'a [String]>,
     values: [OnceLock<Option<Box<dyn Val>>>; VARIABLES.len()],
     cost: &'a Cost,

@@ -1,14 +1,16 @@
-//! Rules records out without reading their JSON: `value.city == "Bern"` is false if the value lacks the text `"Bern"`.
+//! A prefilter that rejects records without parsing their JSON. For example, `value.city == "Bern"` cannot be true if
+//! the value does not contain the text `"Bern"`.
 
 use cel::IdedExpr;
 use cel::common::ast::{Expr, LiteralValue, operators};
 use memchr::memmem::Finder;
 
-/// The texts that a value has if the expression is true.
+/// The strings that a record's value must contain for the expression to be true.
 pub(super) enum NeededText {
     Text {
         text: Box<Finder<'static>>,
-        /// The quoted names of the fields that lead to it.
+        /// Searchers for the quoted JSON field names that lead to the string, such as `"city"` in `value.city ==
+        /// "Bern"`.
         names: Vec<Finder<'static>>,
     },
     All(Vec<Self>),
@@ -16,7 +18,7 @@ pub(super) enum NeededText {
 }
 
 impl NeededText {
-    /// `None` if the expression can be true for any text.
+    /// Derives the required strings from an expression. Returns `None` if it requires no particular string.
     pub(super) fn of(tree: &IdedExpr) -> Option<Self> {
         let Expr::Call(call) = &tree.expr else { return None };
         match (call.func_name.as_str(), call.target.as_deref(), call.args.as_slice()) {
@@ -47,11 +49,12 @@ impl NeededText {
 
     /// Whether the expression is certainly not true for this value.
     pub(super) fn rules_out(&self, value: &[u8]) -> bool {
-        // An escape can spell any text.
+        // A value with JSON escapes could contain the string in escaped form.
         self.is_missing_in(value) && memchr::memchr(b'\\', value).is_none()
     }
 
-    /// A value that lacks the field is left to the expression, which reports the error.
+    /// Whether the record's value lacks a string that the filter requires, so that the record can be skipped unparsed.
+    /// Returns false if the compared field is missing too, so that evaluation can report that error.
     fn is_missing_in(&self, value: &[u8]) -> bool {
         match self {
             Self::Text { text, names } => {
@@ -62,7 +65,7 @@ impl NeededText {
         }
     }
 
-    /// An estimate of its memory in bytes, without the texts.
+    /// The estimated memory use in bytes, excluding the strings.
     pub(super) fn memory(&self) -> usize {
         match self {
             Self::Text { names, .. } => (1 + names.len()) * size_of::<Finder<'_>>(),

@@ -1,4 +1,4 @@
-//! The faults of a node, and those of partitions that the metadata shows.
+//! Tracks the faults that the health report lists: this node's faults, and partition faults visible in the metadata.
 //!
 //! ```text
 //!   opening a log ──┐                              ┌──> the node's heartbeats, and from there the health on all nodes
@@ -7,7 +7,7 @@
 //!   disk, links, metadata ────────────────┘
 //! ```
 //!
-//! A fault is reported before the failed call is answered, so that a client that gets an error can read its cause here.
+//! A fault is recorded before the failed request returns, so a client that gets an error can look up its cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use tidegate_model::metadata::image::{MetadataImage, PartitionState};
 use tidegate_model::metadata::name_nodes;
 use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPartition};
 
-/// A kind of fault, the worst first.
+/// The kinds of fault, ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
-    /// The voters do not confirm the node: it serves no requests.
+    /// The voters have not renewed the node's lease, so the node serves no requests.
     NodeLeaseExpired,
-    /// Two nodes have different metadata.
+    /// Two nodes have different metadata at the same metadata version.
     MetadataDiffers,
-    /// No controller answers the node: no leaders are elected, and the faults of other nodes are unknown.
+    /// The node cannot reach a controller, so no leaders are elected and other nodes' faults are unknown.
     NoController,
-    /// Another node does not answer, and is not fenced yet: its partitions wait for it.
+    /// Another node does not respond but is not fenced yet, so its partitions are waiting for it.
     NodeUnresponsive,
     /// The partition's log could not be opened: it can be neither read nor written.
     PartitionOffline,
@@ -37,31 +37,31 @@ pub enum FaultKind {
     NoLeader,
     /// A write or a sync has failed: the partition can be read, but accepts no records.
     PartitionReadOnly,
-    /// Fewer replicas are in sync than an acknowledgement needs.
+    /// The partition has too few in-sync replicas to accept writes with `acks=all`.
     NotEnoughReplicas,
-    /// A follower has acknowledged records that its leader lacks. It keeps them, and copies nothing.
+    /// A follower holds acknowledged records that its leader lacks. The follower keeps them and stops replicating.
     ReplicaDiverged,
-    /// A replica has lost bytes. It is copied anew as soon as another replica is in sync.
+    /// A replica's files are damaged. It is re-replicated as soon as another replica is in sync.
     ReplicaDamaged,
-    /// The node cannot call another node that reaches the controller.
+    /// The node cannot reach another node, although that node can reach the controller.
     PeerUnreachable,
-    /// A write to a replicated partition does not finish.
+    /// A disk write for a replicated partition has not finished within `replica.lag.time.max.ms`.
     DiskStalled,
-    /// The disk has no space for records: no partition accepts any.
+    /// The node's disk is full, so none of its partitions accepts records.
     DiskFull,
     /// A follower is out of sync and copies nothing, although its leader is online.
     ReplicaStalled,
-    /// Work has waited long for one of the node's limits.
+    /// Work has waited at least 30 s for capacity in one of the node's resource limits.
     LimitExhausted,
     /// The partition cannot be compacted. It can still be read and written.
     CompactionFailed,
-    /// A fault that a newer program has reported.
+    /// A fault kind that only a newer release knows.
     #[serde(other)]
     Unknown,
 }
 
 impl FaultKind {
-    /// The name in the API. It never changes.
+    /// The fault kind's stable name in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::NodeLeaseExpired => "node-lease-expired",
@@ -88,29 +88,29 @@ impl FaultKind {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::NodeLeaseExpired => {
-                "use another node; check the network of this one, and that a majority of the voters runs"
+                "use another node; check this node's network, and that a majority of the voters is running"
             }
             Self::MetadataDiffers => {
                 "copy all data directories first, because the node that differs may be the only one with the latest changes; see the guide on clusters"
             }
-            Self::NoController => "check that a majority of the voters runs, and their disks and network",
+            Self::NoController => "check that a majority of the voters is running, with working disks and network",
             Self::NodeUnresponsive => {
-                "check that node and its network; the controller fences it, and other replicas take over"
+                "check that node and its network; the controller will fence it, and other replicas will take over"
             }
             Self::PartitionOffline => {
                 "repair the file that the detail names (for a damaged log, run `tidegate log repair` on the stopped node); a running node retries every 30 seconds"
             }
             Self::NoLeader => {
-                "start the nodes that the detail names; if they cannot return, `tidegate partition elect TOPIC PARTITION --unclean` goes on without the missing records"
+                "start the nodes that the detail names; if they cannot return, `tidegate partition elect TOPIC PARTITION --unclean` elects a leader anyway and loses the missing records"
             }
             Self::NotEnoughReplicas => {
-                "start the nodes that are down; records with acks=all are taken again when their replicas are in sync"
+                "start the nodes that are down; writes with acks=all are accepted once enough replicas are in sync"
             }
             Self::ReplicaDiverged => {
                 "copy the partition's directory on that node if you need its records; `tidegate partition elect TOPIC PARTITION --unclean` removes them"
             }
             Self::ReplicaDamaged => {
-                "check the disk and the kernel's log; the node copies the replica anew when another one is in sync"
+                "check the disk and the kernel's log; the log is re-replicated once another replica is in sync"
             }
             Self::PeerUnreachable => {
                 "check the network between the two nodes; the controller fences one of them until they reach each other"
@@ -122,32 +122,31 @@ impl FaultKind {
                 "check the disk and the kernel's log; the replica catches up when the write has finished"
             }
             Self::DiskFull => {
-                "free space on the disk: lower retention, trim or delete topics, or grow the disk; records are taken again by themselves"
+                "free space on the disk: lower retention, trim or delete topics, or grow the disk; writes then resume automatically"
             }
             Self::ReplicaStalled => {
                 "check the network to the partition's leader, and the logs of both nodes; if they show no cause, restart this node"
             }
             Self::LimitExhausted => {
-                "`tidegate quota usage` shows who holds the limit; look for a slow disk, a slow follower, or clients that do not read"
+                "`tidegate quota usage` shows who is using the resource; look for a slow disk, a slow follower, or clients that do not read"
             }
             Self::CompactionFailed => "check the files with `tidegate log verify`, then restart the node",
-            Self::Unknown => "ask that node for the health, because it runs a newer release",
+            Self::Unknown => "request the health report from that node, because it runs a newer release",
         }
     }
 }
 
-/// One fault.
+/// A problem that the health report shows to operators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// The kind of fault.
     pub kind: FaultKind,
-    /// The node that has the fault; `None` if the metadata shows it.
+    /// The node that has the fault; `None` if the fault was derived from the metadata.
     pub node: Option<NodeId>,
     /// The affected partition; `None` if the whole node is affected.
     pub partition: Option<TopicPartition>,
     /// When the fault was found.
     pub since: Timestamp,
-    /// The cause, with the path of the file.
+    /// A description of the cause, including the path of any affected file.
     pub detail: String,
 }
 
@@ -161,7 +160,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// Lists the worst of `faults`. `unlisted` is the number of further ones.
+    /// Lists the most severe of `faults`. `unlisted` is the number of additional faults that are only counted.
     pub(crate) fn of(mut faults: Vec<Fault>, unlisted: usize) -> Self {
         faults.sort_by(|a, b| (a.kind, &a.partition, a.node).cmp(&(b.kind, &b.partition, b.node)));
         let fault_count = faults.len().saturating_add(unlisted);
@@ -181,16 +180,16 @@ pub const FAULTS_SHOWN: usize = 100;
 /// Whether a partition can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Availability {
-    /// It can be read and written.
+    /// The partition can be read and written.
     Online,
-    /// It can be read, but accepts no records.
+    /// The partition can be read, but accepts no records.
     ReadOnly,
-    /// It can be neither read nor written.
+    /// The partition can be neither read nor written.
     Offline,
 }
 
 impl Availability {
-    /// The name in the API and in metrics. It never changes.
+    /// The availability state's stable name in the API and in metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Online => "online",
@@ -210,7 +209,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct State {
     partitions: BTreeMap<(FaultKind, TopicId, PartitionIndex), Entry>,
-    /// The faults of the whole node.
+    /// The faults that affect the whole node rather than one partition.
     node: BTreeMap<FaultKind, NodeEntry>,
 }
 
@@ -236,7 +235,7 @@ impl Faults {
         self.state.lock()
     }
 
-    /// Creates the reporter of one partition.
+    /// Creates the handle with which one partition raises and clears its faults.
     pub(crate) fn reporter(self: &Arc<Self>, topic: TopicId, partition: TopicPartition) -> Reporter {
         Reporter { faults: Arc::clone(self), topic, partition }
     }
@@ -268,7 +267,7 @@ impl Faults {
             .collect()
     }
 
-    /// Sets the cause of a fault of the whole node; `None` if the node does not have it.
+    /// Raises a node-wide fault with this cause, or clears it if `cause` is `None`.
     pub(crate) fn set(&self, kind: FaultKind, cause: Option<String>) {
         let faults = &mut self.lock().node;
         let since = faults.remove(&kind).map(|entry| entry.since);
@@ -276,7 +275,7 @@ impl Faults {
             .extend(cause.map(|cause| (kind, NodeEntry { since: since.unwrap_or_else(|| self.clock.wall()), cause })));
     }
 
-    /// Sets the faults that the metadata shows to those of `image`.
+    /// Recomputes from `image` the faults that are derived from the metadata.
     pub(crate) fn set_shown_by(&self, image: &MetadataImage) {
         let now = self.clock.wall();
         let mut state = self.lock();
@@ -301,7 +300,7 @@ impl Faults {
         }
     }
 
-    /// Whether a partition that has a leader can be used.
+    /// Whether a partition that has a leader is online, read-only or offline, according to its faults.
     pub(crate) fn availability(&self, topic: TopicId, partition: PartitionIndex) -> Availability {
         if self.has(FaultKind::PartitionOffline, topic, partition) {
             Availability::Offline
@@ -312,7 +311,7 @@ impl Faults {
         }
     }
 
-    /// The faults of the topics in `image`, and of this node, whose id is `me`.
+    /// Lists this node's faults and the faults of the topics in the metadata `image`. `me` is this node's id.
     pub(crate) fn list(&self, image: &MetadataImage, me: NodeId) -> Vec<Fault> {
         let state = self.lock();
         // Compaction may report a fault of a topic that was deleted meanwhile.
@@ -358,7 +357,7 @@ fn is_shown_by_metadata(kind: FaultKind) -> bool {
 }
 
 fn why_no_leader(partition: &PartitionState) -> String {
-    // A replica that has stayed up needs no witness.
+    // A replica that has not restarted can be elected without a report from a second replica.
     let mut awaited = partition.eligible.clone();
     awaited.retain(|node| !partition.election.loss_risks.contains_key(node));
     if awaited.is_empty() {
@@ -371,7 +370,7 @@ fn why_no_leader(partition: &PartitionState) -> String {
     if awaited.is_empty() {
         "no replica has all records".to_owned()
     } else {
-        format!("it waits for {}", name_nodes(&awaited))
+        format!("the leader election waits for {}", name_nodes(&awaited))
     }
 }
 
@@ -384,7 +383,8 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    /// Adds a fault to the partition. A known fault keeps its start time. Returns whether anything has changed.
+    /// Adds a fault to the partition. If the partition already has a fault of this kind, only its `detail` is updated.
+    /// Returns whether the fault is new or its `detail` has changed.
     pub(crate) fn raise(&self, kind: FaultKind, detail: String) -> bool {
         let since = self.faults.clock.wall();
         let mut state = self.faults.lock();

@@ -1,4 +1,4 @@
-//! The leader's side of a [`PartitionCall`].
+//! Handles a forwarded [`PartitionCall`] on the partition's leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,9 +24,9 @@ use crate::replica_manager::PartitionRegistry;
 use crate::stored::append::{AppendReceipt, Payload};
 use crate::stored::{ReadOwner, ReadRange};
 
-/// How long a watch waits for a change.
+/// How long the leader holds another node's long poll for a change in a partition's offsets.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
-/// The most bytes of one read, unless its only batch is larger.
+/// The maximum size of one read in bytes. A single larger batch is still returned.
 const READ_BYTES_MAX: usize = 16 << 20;
 
 /// The partitions that this node leads.
@@ -42,12 +42,12 @@ impl OwnPartitions {
         self.registry.limits().of(LimitKind::Requests)
     }
 
-    /// Counts the batches that are read for other nodes.
+    /// The memory limit for batches that are read for other nodes.
     fn response_memory(&self) -> &Limit {
         self.registry.limits().of(LimitKind::Responses)
     }
 
-    /// Answers a call with an encoded response.
+    /// Handles a forwarded request and returns the encoded response.
     pub(super) fn answer(&self, call: PartitionCall, batches: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             let wait = call.wait();
@@ -95,8 +95,10 @@ impl OwnPartitions {
         })
     }
 
+    /// Finds a partition that this node leads.
+    ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] unless this node leads the partition, or why it could not be opened.
+    /// [`Error::LeaderUnavailable`] if this node is not the leader, or the error from opening the log.
     pub(super) fn get(&self, of: &PartitionRef) -> Result<Arc<Partition>, Error> {
         let topic = self.metadata.borrow().image.topic(of.topic.as_str()).filter(|topic| topic.id == of.id).cloned();
         match topic.map(|topic| self.registry.leading(&topic, of.partition)) {
@@ -109,7 +111,7 @@ impl OwnPartitions {
 
     pub(super) fn describe(&self, of: &PartitionRef) -> Result<LogState, Error> {
         let state = state_of(&*self.get(of)?);
-        // The state is the leader's only if the epoch has not ended meanwhile.
+        // The state is valid only if this node still leads in the same epoch.
         if self.get(of)?.epoch() == state.epoch { Ok(state) } else { Err(Error::LeaderUnavailable) }
     }
 
@@ -149,8 +151,9 @@ impl OwnPartitions {
         if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
-    /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of
-    /// at least `range.to`. A replica that ends before `markers_end` may lack the abort of records that it has.
+    /// Serves a read from this node's replica, if it has the records, to avoid a request to the leader. The leader of
+    /// `epoch` must have reported a high watermark of at least `range.to`. A replica that ends before `markers_end` is
+    /// not used, because it may lack abort markers and would then return aborted records.
     pub(super) async fn read_replica(
         &self,
         of: &PartitionRef,
@@ -176,7 +179,8 @@ impl OwnPartitions {
         Some((found.batches, found.next))
     }
 
-    /// Queues appends until one does not fit. That one and all later ones are refused, so that none overtakes another.
+    /// Adds forwarded appends to the partition's queue until one does not fit. That append and all later ones are
+    /// rejected, which preserves their order.
     async fn append(
         &self,
         of: &PartitionRef,
@@ -194,7 +198,7 @@ impl OwnPartitions {
                 batches.collect::<Result<Vec<_>, _>>().ok().filter(|batches| batches.len() == head.batches.max(1));
             payloads.push((
                 head,
-                batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?,
+                batches.ok_or_else(|| Error::Internal("another node has sent damaged batches to append".to_owned()))?,
             ));
         }
         let mut pending = Vec::new();
@@ -266,7 +270,7 @@ fn is_of(offsets: &PartitionOffsets, Generation { epoch, repairs }: Generation) 
     offsets.is_serving() && offsets.role.epoch() == Some(epoch) && offsets.repairs == repairs
 }
 
-/// Searches a log on a thread that may wait for the disk.
+/// Looks up a record by timestamp, on a thread that may block on the disk.
 pub(super) async fn search(
     partition: &Partition,
     search: Search,
@@ -280,7 +284,7 @@ pub(super) async fn search(
     Ok(searches_of(partition).read(find).await??)
 }
 
-/// The offset from which a log has `count` records below `end`.
+/// The offset at which the last `count` records before `end` start.
 pub(super) async fn tail(partition: &Partition, count: u64, end: Offset) -> Result<Offset, Error> {
     let reader = partition.reader().clone();
     Ok(searches_of(partition).read(move || reader.tail(count, end)).await??)
@@ -290,7 +294,7 @@ fn searches_of(partition: &Partition) -> ReadOwner {
     ReadOwner::Search(std::ptr::from_ref(partition).addr())
 }
 
-/// The present state of a log of this node.
+/// Takes a snapshot of a local partition's offsets and leader epochs.
 pub(super) fn state_of(partition: &Partition) -> LogState {
     let log_start = partition.reader().log_start();
     let offsets = partition.offsets();

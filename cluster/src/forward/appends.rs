@@ -1,10 +1,11 @@
-//! Appends for partitions that this node does not lead.
+//! Forwards appends to the leaders of partitions that this node does not lead.
 //!
-//! Each partition has one queue, and one call at a time with all appends that have gathered. So appends keep their
-//! order. Nothing is on any disk while an append waits here: the client is answered only with the leader's receipt.
+//! Each partition has one queue and at most one request in flight, which carries all the appends queued so far. This
+//! preserves their order. An append is not on any disk while it waits here, so the client gets its response only after
+//! the leader's receipt arrives.
 //!
-//! An append whose producer has a later sequence in the queue gets a queue of its own, because the leader holds the
-//! later one until then.
+//! If a later sequence from the same producer is already queued, the append gets a separate queue, because the leader
+//! buffers the later sequence until this append arrives.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -26,20 +27,21 @@ use crate::limits::{Limit, LimitKind, Permit};
 use crate::partition::AppendSlot;
 use crate::stored::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
 
-/// Appends that wait on one node.
+/// The maximum number of appends waiting to be forwarded from one node.
 const WAITING_MAX: usize = 65_536;
-/// Appends of one call.
+/// The maximum number of appends in one forwarded request.
 const CALL_APPENDS_MAX: usize = 256;
-/// Bytes of one call, unless its only append is larger.
+/// The maximum size of one forwarded request in bytes. A single larger append is still sent.
 const CALL_BYTES_MAX: usize = 4 << 20;
-/// An append is given up this long before its request ends, at most, so that the client learns that nothing was
-/// written.
+/// Forwarding gives up this long before the client's request times out, so that the client can still be told that
+/// nothing was written. The margin is capped at a tenth of the request's timeout.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct QueueId {
     of: PartitionRef,
-    /// An append that has been overtaken has its own queue.
+    /// Set for an append that arrived after a later sequence from the same producer. It needs its own queue, because
+    /// the leader holds the later sequence until this append arrives.
     overtaken: Option<OutOfOrderAppend>,
 }
 
@@ -49,22 +51,24 @@ struct OutOfOrderAppend {
     sequence: i32,
 }
 
-/// The queues of this node. A queue exists, and has a task, while it has appends that are not answered.
+/// This node's forwarding queues. A queue and its task exist only while the queue has unfinished appends.
 #[derive(Debug)]
 pub(crate) struct AppendQueues {
     leaders: Arc<Leaders>,
-    /// Half of the node's limit. The rest stays free for the appends that other nodes forward to this one.
+    /// The capacity of all queues together: half of the node's limit. The other half stays free for appends that other
+    /// nodes forward to this node.
     all: QueueCapacity,
-    /// The share of each leader, so that one that does not answer leaves room for the others. Partitions without a
-    /// leader have one share.
+    /// The part of the forwarding capacity that each leader's appends may use, so that an unresponsive leader cannot
+    /// use it all. All leaderless partitions count as one leader.
     by_leader: Mutex<BTreeMap<Option<NodeId>, QueueCapacity>>,
     bytes_max: usize,
-    /// Each share has room for an append of this size.
+    /// The maximum size of one append, in bytes. Each leader's forwarding limit is at least this large, so that any
+    /// append can be forwarded.
     append_bytes_max: usize,
     queues: Mutex<HashMap<QueueId, Queue>>,
 }
 
-/// Limits on the appends that wait.
+/// Limits on the number and total size of the appends that are waiting to be forwarded.
 #[derive(Debug)]
 struct QueueCapacity {
     appends: Limit,
@@ -80,24 +84,25 @@ impl QueueCapacity {
 #[derive(Debug, Default)]
 struct Queue {
     unsent: VecDeque<Queued>,
-    /// The latest stamp of each producer that has appends without an answer.
+    /// The latest producer epoch and sequence of each producer that has unfinished appends.
     latest: HashMap<i64, ProducerSequence>,
 }
 
-/// The way of one append to the leader of its partition.
+/// The destination, deadlines and conditions for forwarding one append.
 #[derive(Debug)]
 pub(crate) struct Forward {
     queues: Arc<AppendQueues>,
     of: PartitionRef,
-    /// When the request ends.
+    /// When the client's request times out.
     end: Instant,
-    /// When the append is not sent any more.
+    /// After this time, the append fails instead of being forwarded again. It is slightly before `end`, so that the
+    /// client gets the error before its request times out.
     deadline: Instant,
     known_partitions: Option<u32>,
     expected_offset: Option<Offset>,
 }
 
-/// The room for one append: in a partition of this node, or in a queue.
+/// Capacity reserved for one append, either in a local partition or in a forwarding queue.
 #[derive(Debug)]
 pub(crate) enum Slot {
     Local(AppendSlot),
@@ -109,7 +114,7 @@ struct Queued {
     head: AppendHead,
     batches: Vec<Bytes>,
     bytes: usize,
-    /// The first stamp, if a producer numbers the records.
+    /// The producer id, epoch and sequence of the first batch, if the producer uses sequence numbers.
     numbered: Option<ProducerSequence>,
     attempts: Attempts,
     end: Instant,
@@ -117,17 +122,17 @@ struct Queued {
     reply: AppendReply,
 }
 
-/// What decides whether an append is sent again.
+/// The state that determines whether an append is retried.
 #[derive(Debug, Clone, Copy)]
 struct Attempts {
-    /// Whether a leader recognises a second copy.
+    /// Whether the leader can detect a retry as a duplicate.
     is_repeatable: bool,
-    /// Whether an attempt has had no answer.
+    /// Whether an attempt got no response, so that the records may already be written.
     may_be_written: bool,
 }
 
 impl Attempts {
-    /// The result for the client after an attempt; `None` if there is to be another one.
+    /// Returns the client's result after an attempt, or `None` if the append should be retried.
     fn settle(&mut self, result: Result<AppendReceipt, Error>, is_late: bool) -> Option<Result<AppendReceipt, Error>> {
         let Err(error) = result else { return Some(result) };
         self.may_be_written |= matches!(error, Error::WriteTimeout);
@@ -136,14 +141,16 @@ impl Attempts {
         (!is_repeated).then(|| Err(self.last_error(error)))
     }
 
-    /// The error for the client if the last attempt has ended with `error`.
+    /// The error for the client after the last forwarding attempt failed with `error`. If any attempt may have written
+    /// the records, this is `WriteTimeout` (outcome unknown); otherwise it is `error`.
     fn last_error(self, error: Error) -> Error {
         if self.may_be_written { Error::WriteTimeout } else { error }
     }
 }
 
 impl Slot {
-    /// Sets the [condition](crate::stored::append::Append::expected_offset) of the append.
+    /// Makes the append [conditional](crate::stored::append::Append::expected_offset): it is written only if the log
+    /// has reached `expected_offset` and has no record at or after it.
     pub(crate) fn expecting(mut self, expected_offset: Option<Offset>) -> Self {
         match &mut self {
             Self::Local(slot) => slot.expected_offset = expected_offset,
@@ -152,7 +159,7 @@ impl Slot {
         self
     }
 
-    /// As [`AppendSlot::send`].
+    /// Queues the append, either locally with [`AppendSlot::send`] or for forwarding to the leader.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         match self {
             Self::Local(slot) => slot.send(payload, bytes, acks),
@@ -166,7 +173,7 @@ impl Slot {
 }
 
 impl Forward {
-    /// Reserves room for an append of `bytes`, which also counts in the `caller`'s memory.
+    /// Reserves queue capacity for an append of `bytes`, which also counts against the `caller`'s memory limit.
     ///
     /// # Errors
     /// [`Error::Overloaded`]; [`Error::LeaderUnavailable`] if too many appends wait for partitions without a leader.
@@ -254,8 +261,9 @@ impl AppendQueues {
         })
     }
 
-    /// Takes room in the share of a leader. The appends for a node that has died fill its share, and then the one
-    /// without a leader.
+    /// Reserves capacity for one append in the part of the forwarding limit that belongs to `leader`. With `None`, it
+    /// uses the part that all leaderless partitions share. Appends for a dead leader can fill only these two parts, so
+    /// forwarding to other leaders continues.
     fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
         let parts = if leader.is_some() { 2 } else { 4 };
         let new = || QueueCapacity {
@@ -266,13 +274,13 @@ impl AppendQueues {
         self.by_leader.lock().entry(leader).or_insert_with(new).admit(bytes)
     }
 
-    /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the
+    /// Whether appends are queued for a partition. New appends must queue behind them, even if this node has become the
     /// leader.
     pub(crate) fn has(&self, of: PartitionRef) -> bool {
         self.queues.lock().contains_key(&QueueId { of, overtaken: None })
     }
 
-    /// The way for an append whose request ends after `timeout`.
+    /// Prepares to forward an append whose request times out after `timeout`.
     pub(crate) fn to(
         self: &Arc<Self>,
         of: PartitionRef,
@@ -320,7 +328,7 @@ impl AppendQueues {
         }
     }
 
-    /// Adds appends of the queue to the next call. Returns false, and removes the queue, if there is nothing to send.
+    /// Moves queued appends into the next request. If there is nothing to send, removes the queue and returns false.
     fn fill(&self, id: &QueueId, sending: &mut Vec<Queued>, answered: &mut Vec<ProducerSequence>) -> bool {
         let mut queues = self.queues.lock();
         let Some(queue) = queues.get_mut(id) else { return false };
@@ -343,7 +351,7 @@ impl AppendQueues {
         !sending.is_empty()
     }
 
-    /// Makes one attempt. Returns a result for each append.
+    /// Makes one attempt to forward the appends to the partition's leader. Returns a result for each append.
     async fn send(&self, of: &PartitionRef, sending: &[Queued]) -> Vec<Result<AppendReceipt, Error>> {
         let Some(end) = sending.iter().map(|queued| queued.end).max() else { return Vec::new() };
         let timeout_ms = u32::try_from((end - Instant::now()).as_millis()).ok();

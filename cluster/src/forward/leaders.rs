@@ -1,4 +1,4 @@
-//! Finds the leader of a partition and calls it.
+//! Finds a partition's leader, sends requests to it, and retries them when the leadership changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,18 +28,20 @@ use crate::replica_manager::PartitionRegistry;
 
 /// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
-/// How long a node that has lost the leadership may still take to answer, besides the time for handing over.
+/// If the leader changes during a forwarded request, the sender keeps waiting for the old leader's response until that
+/// node is fenced or `HAND_OVER_MAX` has passed, and then for this much longer.
 const FORMER_LEADER_WAIT: Duration = Duration::from_millis(250);
-/// How long a called node waits for the metadata that its caller has.
+/// How long a node that receives a forwarded request waits to catch up with the sender's metadata version. After that,
+/// it continues with the metadata that it has.
 const VERSION_WAIT: Duration = Duration::from_secs(1);
-/// How much longer than the leader's own wait a call may take.
+/// A forwarded request's timeout is the maximum time that the leader may take to process it, plus this margin.
 const CALL_MARGIN: Duration = Duration::from_secs(5);
 /// The timeout of a read from a follower.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// The way to the leaders of all partitions.
+/// Routes requests to partition leaders, on this node or on other nodes.
 #[derive(Debug)]
 pub(crate) struct Leaders {
     pub(super) own: OwnPartitions,
@@ -54,10 +56,10 @@ pub(crate) struct LeaderAndEpoch {
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// The pauses between the attempts of one request.
+/// The backoff state for retrying one request.
 #[derive(Debug)]
 pub(crate) struct Retry {
-    /// Set when the first attempt has failed. That attempt may be a long poll.
+    /// When retrying stops. It is set only after the first attempt has failed, because that attempt may be a long poll.
     deadline: Option<Instant>,
     pause: Duration,
 }
@@ -67,8 +69,8 @@ impl Retry {
         Self { deadline: None, pause: PAUSE_MIN }
     }
 
-    /// Waits until another attempt may succeed. Returns false at once if there is none: the time is over, or the node
-    /// is alone or stops.
+    /// Waits for the retry backoff or a metadata change, and returns true. Returns false immediately if the deadline
+    /// has passed, the cluster has no other node, or this node is stopping.
     pub(crate) async fn again(&mut self, leaders: &Leaders) -> bool {
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
         let is_worthwhile = Instant::now() < deadline && !leaders.is_alone() && !leaders.is_stopping();
@@ -78,7 +80,7 @@ impl Retry {
         is_worthwhile
     }
 
-    /// Waits for a pause that grows, or until the metadata changes.
+    /// Sleeps for an increasing backoff, or until the metadata changes.
     pub(crate) async fn pause(&mut self, leaders: &Leaders) {
         let mut metadata = leaders.metadata.clone();
         metadata.mark_unchanged();
@@ -107,13 +109,13 @@ impl Leaders {
         self.metadata.borrow().image.nodes.len() <= 1
     }
 
-    /// Whether the node stops. No request waits for a leader then.
+    /// Whether the node is stopping, in which case no request waits for a leader.
     pub(crate) fn is_stopping(&self) -> bool {
         self.draining.is_cancelled()
     }
 
-    /// Whether a reader goes on waiting for a partition whose leader has not answered. Its other partitions go on
-    /// meanwhile.
+    /// Whether a reader should keep waiting for a partition whose leader has not responded. True if the partition still
+    /// exists, the cluster has other nodes, and this node is not stopping.
     pub(super) fn may_return(&self, of: &PartitionRef) -> bool {
         !self.is_alone() && !self.is_stopping() && state_in(&self.metadata.borrow().image, of).is_ok()
     }
@@ -122,6 +124,8 @@ impl Leaders {
         self.own.registry.links().node().node_id == node
     }
 
+    /// Looks up a partition's topic in the current metadata.
+    ///
     /// # Errors
     /// [`Error::TopicNotFound`].
     pub(super) fn find(&self, partition: &TopicPartition) -> Result<PartitionRef, Error> {
@@ -139,8 +143,8 @@ impl Leaders {
         leader_in(&self.metadata.borrow().image, partition)
     }
 
-    /// Calls the leader of a partition, which may be this node. While nothing is done because there is no leader, the
-    /// call is repeated. `is_repeatable` says that it is also repeated if its answer is lost.
+    /// Sends a request to a partition's leader, which may be this node. The request is retried as long as it has no
+    /// effect for lack of a leader. If `is_repeatable` is set, it is also retried when its response is lost.
     ///
     /// # Errors
     /// As [`Leaders::of`] and [`Leaders::call_node`].
@@ -165,7 +169,8 @@ impl Leaders {
         }
     }
 
-    /// The one of the ids of idempotency keys that one of the partitions has. Each leader gets one call.
+    /// Searches the partitions for any of the given idempotency key ids, and returns the id that it finds. Sends one
+    /// request per leader.
     ///
     /// # Errors
     /// As [`Leaders::call`].
@@ -194,12 +199,12 @@ impl Leaders {
                     };
                     self.call_once::<Option<i64>>(&of, call, &[]).await.map(|(found, _)| found)
                 };
-                let answers = join_all(Vec::from_iter(by_leader.into_values().map(ask))).await;
-                if let Some(id) = answers.iter().flatten().flatten().next() {
+                let responses = join_all(Vec::from_iter(by_leader.into_values().map(ask))).await;
+                if let Some(id) = responses.iter().flatten().flatten().next() {
                     return Ok(Some(*id));
                 }
 
-                match answers.into_iter().find_map(Result::err) {
+                match responses.into_iter().find_map(Result::err) {
                     None => return Ok(None),
                     Some(Error::LeaderUnavailable | Error::WriteTimeout) if retry.again(self).await => {}
                     Some(Error::WriteTimeout) => return Err(Error::LeaderUnavailable),
@@ -230,7 +235,7 @@ impl Leaders {
         Ok(receipt)
     }
 
-    /// One attempt of [`Leaders::call`], with batches in both directions.
+    /// Like [`Leaders::call`], but without retries. Both the request and the response can carry record batches.
     pub(super) async fn call_once<T: DeserializeOwned>(
         &self,
         of: &PartitionRef,
@@ -244,11 +249,11 @@ impl Leaders {
         self.call_node(of, leader, &call, batches).await?.read()
     }
 
-    /// Calls another node, until it answers or leads the partition no more.
+    /// Sends a request to another node, and waits until that node responds or loses the partition's leadership.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if nothing was done, [`Error::WriteTimeout`] if the answer is lost, or the leader's
-    /// error.
+    /// [`Error::LeaderUnavailable`] if the request had no effect, [`Error::WriteTimeout`] if the response is lost, or
+    /// the leader's error.
     pub(super) fn call_node<'a>(
         &'a self,
         of: &'a PartitionRef,
@@ -259,7 +264,7 @@ impl Leaders {
         Box::pin(self.send(of, leader, Kind::Partition, self.encode(call, batches), call.wait()))
     }
 
-    /// As [`Leaders::call_node`], for the coordinator of a partition.
+    /// Like [`Leaders::call_node`], but sends the request to the coordinator that runs on the partition's leader.
     pub(crate) fn call_coordinator<'a>(
         &'a self,
         of: &'a PartitionRef,
@@ -275,7 +280,7 @@ impl Leaders {
         encode(&Envelope { version: self.metadata.borrow().version, call }, batches)
     }
 
-    /// Sends an encoded call to a leader that may take `wait`.
+    /// Sends an encoded request to a leader, which may take up to `wait` to process it.
     async fn send(
         &self,
         of: &PartitionRef,
@@ -299,7 +304,7 @@ impl Leaders {
             answer = Box::pin(client.call(kind, body, wait + CALL_MARGIN)) => match answer {
                 Ok(answer) => Reply::of(&answer),
                 Err(error) => {
-                    tracing::debug!(leader = %leader.node, %error, "a forwarded call has failed");
+                    tracing::debug!(leader = %leader.node, %error, "a forwarded request failed");
                     Err(if error.may_have_effect() { Error::WriteTimeout } else { Error::LeaderUnavailable })
                 }
             },
@@ -307,23 +312,24 @@ impl Leaders {
         }
     }
 
-    /// Calls a follower. `None` if it has no answer in time, and the leader has to be asked.
+    /// Sends a request to a follower. Returns `None` if it does not respond in time; the caller must then ask the
+    /// leader.
     pub(crate) async fn ask_follower<T: DeserializeOwned>(
         &self,
         node: NodeId,
         call: &PartitionCall,
     ) -> Option<(T, Bytes)> {
         let client = self.own.registry.links().client(node).ok()?;
-        let answer = Box::pin(client.call(Kind::Partition, self.encode(call, &[]), FOLLOWER_TIMEOUT)).await.ok()?;
-        Reply::of(&answer).ok()?.read().ok()
+        let response = Box::pin(client.call(Kind::Partition, self.encode(call, &[]), FOLLOWER_TIMEOUT)).await.ok()?;
+        Reply::of(&response).ok()?.read().ok()
     }
 
-    /// Sets what [`Leaders::traffic_of`] returns for this node.
+    /// Publishes this node's latest throughput statistics, which [`Leaders::traffic_of`] returns.
     pub(crate) fn publish_traffic(&self, traffic: NodeTraffic) {
         *self.own.traffic.lock() = traffic;
     }
 
-    /// The latest traffic of a node. `None` if it has no answer in time.
+    /// Fetches a node's latest traffic statistics. Returns `None` if the node does not respond in time.
     pub(crate) async fn traffic_of(&self, node: NodeId) -> Option<NodeTraffic> {
         if self.is_me(node) {
             return Some(self.own.traffic.lock().clone());
@@ -344,8 +350,8 @@ impl Leaders {
         None
     }
 
-    /// Reads the call of another node. Returns when this node has the caller's metadata, or has waited long enough for
-    /// it.
+    /// Decodes a request from another node, and waits a limited time for this node to reach the sender's metadata
+    /// version.
     ///
     /// # Errors
     /// [`PeerError::NotMe`], [`PeerError::Malformed`]; [`PeerError::OldSession`] if the caller is fenced.
@@ -362,7 +368,7 @@ impl Leaders {
         if is_fenced { Err(PeerError::OldSession) } else { Ok((call, batches)) }
     }
 
-    /// Answers a [`PartitionCall`] of another node.
+    /// Handles a [`PartitionCall`] from another node.
     ///
     /// # Errors
     /// As [`Leaders::receive`].

@@ -1,4 +1,4 @@
-//! Describes and opens the logs of partitions, wherever they are led.
+//! Describes partition logs and opens them for reading, whether their leader is this node or another node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,31 +25,33 @@ use crate::limits::Limit;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::stored::{Batches, ReadRange};
 
-/// How long a read waits for the controller to confirm a leader.
+/// How long a read that suspects a stale leader waits for the controller to confirm that this node's metadata is
+/// current.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a leader may take to describe its logs.
+/// The timeout of a request that asks a leader for its partitions' offsets and leader epochs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an overview waits for a node that the metadata names as the leader. Most hand-overs take milliseconds.
+/// How long a request with `LeaderWait::Brief` waits for a newly elected leader to start serving. The wait is short,
+/// because most leadership transfers take milliseconds.
 const NEW_LEADER_WAIT: Duration = Duration::from_secs(1);
 
-/// What happens if a partition has no leader that answers.
+/// How long a request waits when a partition has no responsive leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaderWait {
-    /// It gets [`Error::LeaderUnavailable`], after up to [`NEW_LEADER_WAIT`] if the metadata names a leader.
+    /// Fails with [`Error::LeaderUnavailable`], after waiting up to [`NEW_LEADER_WAIT`] if the metadata names a leader.
     Brief,
-    /// The request waits for a leader for some seconds.
+    /// The request waits up to 10 s for a leader to be elected and respond.
     Full,
 }
 
-/// The log of a partition, for reading.
+/// A read handle for a partition's log, whether this node or another node leads the partition.
 #[derive(Debug, Clone)]
 pub(crate) enum Log {
-    /// This node led it when it was opened.
+    /// This node was the partition's leader when the log was opened.
     Local(Arc<Partition>),
     Routed(Arc<RoutedLog>),
 }
 
-/// The logs of the cluster.
+/// Gives read access to the log of any partition in the cluster.
 #[derive(Debug)]
 pub(crate) struct Logs {
     leaders: Arc<Leaders>,
@@ -62,8 +64,8 @@ impl Logs {
         Self { leaders, quorum, routed: Arc::default() }
     }
 
-    /// Describes logs, with one call to each leader. Every record that was acknowledged before is below
-    /// [`LogState::known_end`].
+    /// Fetches the offsets and leader epochs of partitions, with one request per leader. Every record that was
+    /// acknowledged before this call is below [`LogState::known_end`].
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, leader_wait: LeaderWait) -> LogStates {
         let mut states = LogStates::default();
         let mut retry = Retry::new();
@@ -84,7 +86,9 @@ impl Logs {
         }
     }
 
-    /// Describes logs for a reader. A log is unavailable if the reader has seen more of it.
+    /// Fetches the offsets and leader epochs of a reader's partitions. In a multi-node cluster, a partition is reported
+    /// as unavailable if the reader has `seen` a later offset or leader epoch than the leader has, because that leader
+    /// may have been replaced.
     pub(crate) async fn describe_for(
         &self,
         wanted: Vec<TopicPartition>,
@@ -97,11 +101,11 @@ impl Logs {
         states
     }
 
-    /// The log that serves a reader. If the reader has seen more than `log` has, the node makes sure that its metadata
-    /// is current, and opens the log again.
+    /// Returns the log to use for a reader. If the reader's position is ahead of `log`, the leader may have changed, so
+    /// the node refreshes its metadata and reopens the log.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the controller does not answer; else as [`Logs::open`].
+    /// [`Error::LeaderUnavailable`] if the controller does not respond; else as [`Logs::open`].
     pub(crate) async fn for_reader(&self, log: Log, seen: Seen) -> Result<Log, Error> {
         if !log.is_behind(seen) || self.leaders.is_alone() {
             return Ok(log);
@@ -113,7 +117,7 @@ impl Logs {
         Box::pin(self.open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
     }
 
-    /// Makes sure that this node's metadata is current. Returns false if the controller does not answer in time.
+    /// Makes sure that this node's metadata is current. Returns false if the controller does not respond in time.
     pub(crate) async fn confirm_metadata(&self) -> bool {
         self.leaders.is_alone() || matches!(timeout(CONFIRM_TIMEOUT, self.quorum.barrier()).await, Ok(Ok(_)))
     }
@@ -133,7 +137,8 @@ impl Logs {
         states.0.extend(join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten());
     }
 
-    /// Asks another node. `leader` is that of the first partition.
+    /// Asks another node for the offsets and leader epochs of partitions that it leads. `leader` is the first
+    /// partition's leader and epoch.
     fn ask(
         &self,
         leader: LeaderAndEpoch,
@@ -157,7 +162,7 @@ impl Logs {
         self.leaders.own.get(&of).ok().map(Log::Local)
     }
 
-    /// Opens logs for one request. Returns the result of each, in their order.
+    /// Opens read handles for the duration of one request. Returns one result per partition, in the order of `wanted`.
     pub(crate) async fn open(&self, wanted: &[TopicPartition]) -> Vec<Result<Log, Error>> {
         let local: Vec<_> = wanted.iter().map(|partition| self.local(partition)).collect();
         let others: Vec<_> = wanted
@@ -178,25 +183,25 @@ impl Logs {
             .collect()
     }
 
-    /// Opens a log that has just been described, for one request.
+    /// Opens a read handle for one request, using the offsets that were just fetched into `states`.
     ///
     /// # Errors
-    /// Why it was not described.
+    /// The error from fetching this partition's offsets.
     pub(crate) fn described(&self, partition: &TopicPartition, states: &LogStates) -> Result<Log, Error> {
         self.local(partition).map_or_else(|| self.routed(partition, states), Ok)
     }
 
-    /// Opens a log for a reader that goes on when the leader changes.
+    /// Opens a log for a reader that continues across leader changes.
     ///
     /// # Errors
-    /// Why it was not described.
+    /// The error from describing the log.
     pub(crate) async fn follow(&self, partition: &TopicPartition) -> Result<Log, Error> {
         let states = self.describe(vec![partition.clone()], LeaderWait::Full).await;
         if self.leaders.is_alone() { self.described(partition, &states) } else { self.routed(partition, &states) }
     }
 
-    /// Opens the log of a partition without a leader, and returns the epoch of its last one. The log is empty until it
-    /// has the next. `None` if the partition has a leader.
+    /// Opens the log of a leaderless partition, and returns it with the last leader's epoch. The log appears empty
+    /// until a new leader is elected. Returns `None` if the partition has a leader.
     pub(crate) fn await_leader(&self, partition: &TopicPartition) -> Option<(Log, LeaderEpoch)> {
         let of = self.leaders.find(partition).ok().filter(|_| !self.leaders.is_alone())?;
         let epoch = state_in(&self.leaders.metadata.borrow().image, &of)
@@ -206,7 +211,8 @@ impl Logs {
         Some((Log::Routed(self.routed.begin(&self.leaders, of, &LogState::unknown(epoch))), epoch))
     }
 
-    /// As [`Logs::await_leader`], for a log that its leader has not been able to open since its epoch began.
+    /// Like [`Logs::await_leader`], for a partition whose leader cannot open its log. The log appears empty until the
+    /// leader has opened it.
     pub(crate) fn await_opening(&self, partition: &TopicPartition) -> Result<(Log, LeaderEpoch), Error> {
         let of = self.leaders.find(partition)?;
         let before = LeaderEpoch::new(state_in(&self.leaders.metadata.borrow().image, &of)?.leader_epoch.get() - 1);
@@ -227,7 +233,7 @@ impl Log {
         }
     }
 
-    /// As [`Partition::offsets`].
+    /// The partition's current offsets; see [`Partition::offsets`].
     pub(crate) fn offsets(&self) -> PartitionOffsets {
         match self {
             Self::Local(partition) => partition.offsets(),
@@ -235,7 +241,7 @@ impl Log {
         }
     }
 
-    /// As [`Partition::watch`].
+    /// Subscribes to changes of the partition's offsets; see [`Partition::watch`].
     pub(crate) fn watch(&self) -> watch::Receiver<PartitionOffsets> {
         match self {
             Self::Local(partition) => partition.watch(),
@@ -247,18 +253,20 @@ impl Log {
         self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
-    /// As [`Seen::is_ahead_of`].
+    /// Whether a reader has already seen a later offset or leader epoch than this log has; see [`Seen::is_ahead_of`].
     pub(crate) fn is_behind(&self, seen: Seen) -> bool {
         let offsets = self.offsets();
         seen.is_ahead_of(offsets.role.epoch().unwrap_or(LeaderEpoch::ZERO), offsets.log_end)
     }
 
-    /// Whether the log outlasts its leaders, and has none in `image`.
+    /// Whether the metadata `image` shows no leader for the partition. Always false for a handle that does not follow
+    /// leader changes.
     pub(crate) fn is_offline_in(&self, image: &MetadataImage) -> bool {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
-    /// While the generation stays the same, each offset keeps its record. `None` if it is not known.
+    /// The log's generation (its leader epoch and number of repairs), or `None` if it is unknown. Within one
+    /// generation, the record at an offset never changes.
     pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             Self::Local(partition) => {
@@ -276,7 +284,7 @@ impl Log {
         }
     }
 
-    /// The bytes from `next` to the end. For a routed log this is an estimate.
+    /// The log's size in bytes from offset `next` to its end. It is only an estimate unless this is a `Log::Local`.
     pub(crate) fn bytes_from(&self, next: Offset) -> u64 {
         match self {
             Self::Local(partition) => partition.reader().bytes_from(next),
@@ -284,11 +292,12 @@ impl Log {
         }
     }
 
-    /// As [`LogState::resume_at`].
+    /// The offset at which a reader resumes after reaching `next` in `epoch`. It is below `next` if the log has since
+    /// been truncated; see [`LogState::resume_at`].
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         match self {
             Self::Local(partition) => match partition.offsets() {
-                // Most readers are in the present epoch, and a description looks at every segment.
+                // A shortcut: most readers are in the current epoch, and describing the log visits every segment.
                 offsets if epoch >= offsets.role.epoch() => next.min(offsets.log_end),
                 _ => state_of(partition).resume_at(next, epoch),
             },
@@ -296,7 +305,7 @@ impl Log {
         }
     }
 
-    /// Counts what was sent to a reader.
+    /// Adds the records and bytes that were sent to a reader to the topic's traffic metrics.
     pub(crate) fn count_read(&self, records: u64, bytes: u64) {
         match self {
             Self::Local(partition) => partition.counts().read(records, bytes),
@@ -304,8 +313,8 @@ impl Log {
         }
     }
 
-    /// As [`Partition::read`]. Records that are damaged on the leader come from a follower. The batches count in
-    /// `memory`.
+    /// Reads batches like [`Partition::read`], falling back to a follower if the leader's copy is damaged. The batches
+    /// count against the `memory` limit.
     pub(crate) async fn read<T: Batches>(
         &self,
         range: ReadRange,
@@ -325,7 +334,7 @@ impl Log {
         Ok(Some(Found { batches: T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next, is_verified: false }))
     }
 
-    /// The offset from which the log has `count` records below `end`. Markers and aborted records do not count.
+    /// The offset at which the last `count` records before `end` start. Markers and aborted records are not counted.
     pub(crate) async fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
         let latest_possible = end.saturating_sub(count);
         let found = match self {
@@ -336,7 +345,7 @@ impl Log {
         Ok(found.max(self.log_start()))
     }
 
-    /// Finds a record below `end`.
+    /// Looks up a record below offset `end` by timestamp, and returns its offset and timestamp.
     pub(crate) async fn search(&self, wanted: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
         match self {
             Self::Local(partition) => search(partition, wanted, end).await,

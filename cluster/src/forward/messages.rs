@@ -1,10 +1,10 @@
-//! The calls to a partition's leader.
+//! The wire format of the requests that a node forwards to a partition's leader.
 //!
 //! ```text
 //!   length of the JSON (4, big-endian) │ JSON │ stored batches
 //! ```
 //!
-//! The JSON of a call is an [`Envelope`]. That of a response is `{"Ok": …}` or `{"Err": …}` with a [`RemoteError`].
+//! A request's JSON is an [`Envelope`]. A response's JSON is `{"Ok": …}` or `{"Err": …}` with a [`RemoteError`].
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -24,68 +24,74 @@ use crate::peer::message::json;
 use crate::stored::ReadRange;
 use crate::stored::append::{Acks, BatchSequences};
 
-/// How long a leader may take for a call without a timeout.
+/// How long a leader may take to process a forwarded write that has no timeout of its own.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
 
-/// A call, and the metadata version of its caller. The called node first catches up with that version.
+/// A forwarded request with its sender's metadata version. The receiving node waits up to a second to reach that
+/// version before it handles the request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Envelope<C> {
     pub(super) version: u64,
     pub(super) call: C,
 }
 
-/// A call to the leader of partitions.
+/// A request that a node forwards to a partition's leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PartitionCall {
-    /// Returns the state of each log, or its error.
+    /// Returns the offsets and leader epochs of each partition, or an error for that partition.
     Describe { partitions: Vec<PartitionRef> },
-    /// Returns the state of a log when it is ahead of these values, or after some seconds. The last stable offset moves
-    /// only together with them.
+    /// A long poll that returns the log's state once its generation, log start offset or high watermark has advanced
+    /// past the given value, or after 5 s. The last stable offset needs no field, because it never moves unless one of
+    /// the three does.
     Watch { of: PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset },
     /// Returns stored batches and the offset after them, or `null` if `from` has been deleted. A follower that has the
-    /// records answers too.
+    /// records can also serve this request.
     Read {
         of: PartitionRef,
         generation: Generation,
         from: Offset,
         to: Offset,
         max_bytes: usize,
-        /// Asks for committed records. Their markers are below this offset.
+        /// If set, only committed records are returned. Their transaction markers all lie below this offset.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         markers_end: Option<Offset>,
     },
-    /// Returns the offset from which the log has `count` records below `end`.
+    /// Returns the offset at which the last `count` records before `end` start.
     Tail { of: PartitionRef, count: u64, end: Offset },
-    /// Ends a transaction, and returns the receipt of the marker.
+    /// Writes a transaction's commit or abort marker. Returns whether the marker ended an open transaction, and whether
+    /// the records below `visible_at` are readable.
     EndTransaction { of: PartitionRef, marker: Marker, visible_at: Option<Offset> },
-    /// Revokes the passes of a producer, and returns the first offset of its open transaction, or `null`.
+    /// Stops a producer's late transactional writes by revoking its verification guards (KIP-890). Returns the first
+    /// offset of its open transaction, or `null`.
     RevokeGuards { of: PartitionRef, producer: ProducerEpoch },
-    /// Returns the offset and the timestamp of a record below `end`, or `null`.
+    /// Looks up a record below `end` by timestamp. Returns its offset and timestamp, or `null` if none matches.
     Search { of: PartitionRef, search: Search, end: Offset },
-    /// Queues appends in their order, and returns the receipt or the error of each. Their batches follow the JSON.
+    /// Queues appends in order, and returns the offsets or the error of each. Their record batches follow the request's
+    /// JSON.
     Append {
         of: PartitionRef,
         appends: Vec<AppendHead>,
-        /// How long the leader waits for them, in ms.
+        /// How long the leader waits for the appends to be acknowledged, in ms.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         timeout_ms: Option<u32>,
     },
-    /// Returns the receipt of an earlier append with these stamps, or `null`.
+    /// Returns the result of an earlier append with the same producer id, epoch and sequences, or `null`.
     Lookup { of: PartitionRef, sequences: BatchSequences },
-    /// Returns the one of these ids of idempotency keys that one of the partitions has, or `null`. `of` is the first of
-    /// the partitions. The called node must know that their topic has `partition_count` partitions.
+    /// Returns whichever of these idempotency key ids is found in the partitions, or `null`. `of` is the first of the
+    /// partitions. The receiving node must know that the topic has `partition_count` partitions.
     FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
     /// Returns the offset up to which the replica of the called node is compacted.
     CompactedEnd { of: PartitionRef },
-    /// Returns the latest traffic of the called node.
+    /// Returns the receiving node's latest throughput statistics.
     Traffic,
 }
 
-/// The end of the log that a replica needs for a read of committed records; `None` for other reads. `high_watermark`
-/// must be at least as recent as the range.
+/// For a `read_committed` read, the offset that a follower's log must have reached before it may serve the read, so
+/// that it has the transaction markers for the range. `None` for other reads. `high_watermark` must be at least as
+/// recent as the offsets from which `range` was chosen.
 pub(super) fn markers_end(range: ReadRange, high_watermark: Offset) -> Option<Offset> {
     (range.isolation == Isolation::Committed).then_some(high_watermark)
 }
@@ -105,7 +111,7 @@ impl PartitionCall {
         matches!(self, Self::Append { .. } | Self::Trim { .. } | Self::EndTransaction { .. })
     }
 
-    /// The longest time that the leader takes.
+    /// The maximum time that the leader takes to process this request.
     pub(super) fn wait(&self) -> Duration {
         match self {
             Self::Append { timeout_ms: Some(ms), .. } => Duration::from_millis(u64::from(*ms)),
@@ -118,23 +124,23 @@ impl PartitionCall {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Search {
-    /// The first one with at least this timestamp, in ms.
+    /// The first record with at least this timestamp, in ms.
     Timestamp(i64),
     MaxTimestamp,
 }
 
-/// One append of [`PartitionCall::Append`].
+/// The parameters of one append in a [`PartitionCall::Append`] request. Its batches follow the request's JSON.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct AppendHead {
     pub(super) acks: Acks,
-    /// The number of its batches.
+    /// The number of batches in this append.
     pub(super) batches: usize,
-    /// Whether they keep their offsets.
+    /// Whether the batches were copied from another log and must keep their original offsets.
     pub(super) are_copies: bool,
-    /// As [`crate::stored::append::Append::known_partitions`].
+    /// The topic's partition count as seen by the sender; see [`crate::stored::append::Append::known_partitions`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) known_partitions: Option<u32>,
-    /// As [`crate::stored::append::Append::expected_offset`].
+    /// The offset that a conditional append expects; see [`crate::stored::append::Append::expected_offset`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expected_offset: Option<Offset>,
 }
@@ -148,7 +154,7 @@ pub(super) fn encode(value: &impl Serialize, batches: &[Bytes]) -> Bytes {
     message.freeze()
 }
 
-/// Returns the value and the batches, or what is wrong with the message.
+/// Decodes a message into its JSON value and the record batches after it. The error says why it is malformed.
 pub(super) fn decode<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes), String> {
     let (text, batches) = split(message)?;
     Ok((serde_json::from_slice(text).map_err(|error| error.to_string())?, batches))
@@ -156,8 +162,8 @@ pub(super) fn decode<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes),
 
 /// The JSON of a message, and its batches.
 fn split(message: &Bytes) -> Result<(&[u8], Bytes), &'static str> {
-    let (length, rest) = message.split_first_chunk().ok_or("the message is cut short")?;
-    let text = rest.get(..u32::from_be_bytes(*length) as usize).ok_or("the message is cut short")?;
+    let (length, rest) = message.split_first_chunk().ok_or("the message is truncated")?;
+    let text = rest.get(..u32::from_be_bytes(*length) as usize).ok_or("the message is truncated")?;
     Ok((text, message.slice(4 + text.len()..)))
 }
 
@@ -169,6 +175,8 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    /// Decodes a leader's response far enough to tell success from failure.
+    ///
     /// # Errors
     /// The error in the response; [`Error::WriteTimeout`] if the response cannot be read.
     pub(super) fn of(message: &Bytes) -> Result<Self, Error> {
@@ -181,7 +189,7 @@ impl Reply {
         &self.json
     }
 
-    /// The value and the batches.
+    /// Decodes the response's JSON value, and returns it with the record batches that follow it.
     pub(super) fn read<T: DeserializeOwned>(self) -> Result<(T, Bytes), Error> {
         Ok((serde_json::from_slice(&self.json).map_err(unreadable_reply)?, self.batches))
     }
@@ -189,7 +197,7 @@ impl Reply {
 
 /// The error for a response that cannot be read. The call may have had its effect.
 pub(crate) fn unreadable_reply(error: impl Display) -> Error {
-    tracing::warn!(%error, "the answer of a leader cannot be read");
+    tracing::warn!(%error, "cannot decode a leader's response");
     Error::WriteTimeout
 }
 
@@ -202,7 +210,7 @@ pub(crate) fn reply<T: Serialize>(result: Result<T, Error>) -> Bytes {
 mod tests {
     use super::*;
 
-    /// Nodes of different releases exchange these bytes. No part of a message is a message.
+    /// The encoding is stable, because nodes of different releases exchange it. A truncated message is rejected.
     #[test]
     fn calls_keep_their_bytes() {
         let of = r#""of":{"topic":"t","id":"00000000-0000-0000-0000-000000000001","partition":2}"#;

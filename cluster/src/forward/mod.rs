@@ -1,14 +1,15 @@
-//! Calls to the leader of a partition, so that any node answers any request.
+//! Forwards work to partition leaders, so that any node can serve any request.
 //!
-//! The node that has received a request validates it, encodes its records and writes its response. Only stored batches
-//! and offsets cross to the leader. A node that answers such a call never passes it on, so there are no loops.
+//! The node that receives a client's request validates it, encodes its records and writes the response. Only stored
+//! batches and offsets are exchanged with the leader. A forwarded request is never forwarded again, so there are no
+//! loops.
 //!
 //! | file | subject |
 //! |---|---|
-//! | [`messages`], [`remote_error`] | the calls and their errors on the wire |
-//! | [`answers`] | the leader's side |
-//! | [`leaders`] | finding the leader, calling it, and waiting for a new one |
-//! | [`routed_log`], [`logs`] | reading a log wherever it is led |
+//! | [`messages`], [`remote_error`] | the wire format of requests and errors |
+//! | [`answers`] | handling forwarded requests on the leader |
+//! | [`leaders`] | finding the leader, sending requests to it, and waiting for a new leader |
+//! | [`routed_log`], [`logs`] | reading a log whose leader may be any node |
 //! | [`appends`] | the queues of appends for other nodes |
 
 mod answers;

@@ -1,16 +1,17 @@
-//! An error on its way from the node that has made it to the node that answers the client.
+//! Encodes the error of a forwarded request, so that the forwarding node can return it to the client.
 
 use serde::{Deserialize, Serialize};
 use tidegate_model::error::{CommitError, Error, MemberError, QueueError, RangeReason, TransactionError};
 use tidegate_types::{ErrorCode, Offset};
 
-/// The errors whose fields a client sees, and all others by their code.
+/// An error on the wire. Errors whose fields are visible to clients have their own variants, and all others are
+/// identified by their error code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RemoteError {
-    /// Nothing was done, and another node or a later call may succeed.
+    /// The receiving node is not serving as the partition's leader. The request had no effect, so it can be retried.
     NotLeading,
-    /// The call may have had its effect.
+    /// The forwarded request may or may not have taken effect.
     OutcomeUnknown,
     Overloaded,
     KeyReused,
@@ -111,8 +112,8 @@ mod tests {
         serde_json::from_str::<RemoteError>(&serde_json::to_string(&RemoteError::from(error)).unwrap()).unwrap().into()
     }
 
-    /// A client gets the same problem from any node. Only that the leader is gone, or stops, is no news about the node
-    /// that answers.
+    /// A client gets the same error from any node. The exception is a leader that is gone or stopping, which must not
+    /// be reported as the state of the forwarding node.
     #[test]
     fn errors_keep_their_meaning() {
         let earliest = Offset::new(3).unwrap();

@@ -1,7 +1,7 @@
-//! A log that is read wherever it is led. All readers of a partition on this node share one, and with it one watch of
-//! the leader.
+//! A routed log is a read handle that follows a partition's leader from node to node. All readers of a partition on
+//! this node share one routed log, and therefore one long poll of the leader.
 //!
-//! It outlasts its leaders. It is closed if records that could be read are lost.
+//! The handle stays open across leader changes. It is closed if previously readable records are lost.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -23,15 +23,15 @@ use crate::limits::Limit;
 use crate::partition::{PartitionOffsets, RoleChange};
 use crate::stored::{Batches as _, ReadRange};
 
-/// The time between two looks at a log that its leader cannot open.
+/// The polling interval for a log that its leader cannot open.
 const CLOSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// Whether the error of a description says that the leader cannot open the log.
+/// Whether an error from fetching a partition's offsets means that the leader cannot open the log.
 pub(crate) fn is_closed_log(error: &Error) -> bool {
     matches!(error, Error::Storage(_) | Error::OnLeader { .. })
 }
 
-/// The logs that have readers.
+/// This node's shared read handles, one per partition that has readers. A handle stays open across leader changes.
 #[derive(Debug, Default)]
 pub(super) struct RoutedLogs(Mutex<HashMap<PartitionRef, Weak<RoutedLog>>>);
 
@@ -40,7 +40,7 @@ pub(crate) struct RoutedLog {
     leaders: Arc<Leaders>,
     of: PartitionRef,
     pub(super) id: TopicPartition,
-    /// The generation of the first description.
+    /// The log's leader epoch and number of repairs when this handle was opened.
     pub(super) generation: Generation,
     current: Mutex<Current>,
     pub(super) offsets: watch::Receiver<PartitionOffsets>,
@@ -49,12 +49,13 @@ pub(crate) struct RoutedLog {
 #[derive(Debug)]
 struct Current {
     state: Arc<LogState>,
-    /// It is dropped when the log is closed.
+    /// Dropped when the log is closed, which notifies the readers.
     offsets_sender: Option<watch::Sender<PartitionOffsets>>,
 }
 
 impl RoutedLogs {
-    /// The log of a partition whose leader has just described it.
+    /// Returns the partition's shared read handle, or creates one if none is open. `state` has the offsets that the
+    /// leader has just reported.
     pub(super) fn open(self: &Arc<Self>, leaders: &Arc<Leaders>, of: PartitionRef, state: &LogState) -> Arc<RoutedLog> {
         let mut logs = self.0.lock();
         if let Some(log) = logs.get(&of).and_then(Weak::upgrade).filter(|log| log.update(state)) {
@@ -65,7 +66,7 @@ impl RoutedLogs {
         log
     }
 
-    /// A log that its caller shares with nobody.
+    /// Creates a read handle that stays open across leader changes, but is not shared with other readers.
     pub(super) fn begin(
         self: &Arc<Self>,
         leaders: &Arc<Leaders>,
@@ -81,7 +82,7 @@ impl RoutedLogs {
         log
     }
 
-    /// Keeps the state of a log current while it has readers.
+    /// Long-polls the leader to keep a log's offsets current for as long as the log has readers.
     async fn watch(self: Arc<Self>, log: Arc<RoutedLog>) {
         loop {
             let state = log.state();
@@ -119,7 +120,7 @@ impl RoutedLog {
         Arc::clone(&self.current.lock().state)
     }
 
-    /// Takes a description. Returns whether the log is still open.
+    /// Applies the state that the leader has reported. Returns whether the log is still open.
     fn update(&self, described: &LogState) -> bool {
         let Current { state, offsets_sender } = &mut *self.current.lock();
         match state.merge(described).zip(offsets_sender.as_ref()) {
@@ -141,7 +142,7 @@ impl RoutedLog {
         u64::try_from(estimate).unwrap_or(state.size_bytes).max(1)
     }
 
-    /// Whether the metadata names no leader.
+    /// Whether the partition has no leader in the metadata `image`.
     pub(super) fn is_offline_in(&self, image: &MetadataImage) -> bool {
         state_in(image, &self.of).is_ok_and(|state| state.leader.is_none())
     }
@@ -182,27 +183,27 @@ impl RoutedLog {
                         .filter(|(next, _)| next.is_some()),
                     None => None,
                 };
-                let answer = if let Some(answer) = nearby {
-                    Ok(answer)
+                let response = if let Some(response) = nearby {
+                    Ok(response)
                 } else {
                     self.leaders.call_once(&self.of, call.clone(), &[]).await
                 };
-                let answer = match answer {
+                let response = match response {
                     Err(error) if error.is_damage() => self
                         .leaders
                         .read_from_followers(&self.of, &call)
                         .await
                         .map(|(batches, next)| (Some(next), batches))
                         .ok_or(error),
-                    answer => answer,
+                    response => response,
                 };
-                match answer {
+                match response {
                     Ok((Some(next), batches)) => {
                         permit.grow(batches.len().saturating_sub(permit.amount()))?;
                         return Ok(Some((batches.counted(permit), next)));
                     }
                     Ok((None, _)) if from < self.state().log_start => return Ok(None),
-                    // The watch brings the new log start, or the new epoch.
+                    // Retry: the watch task will deliver the new log start or the new epoch.
                     Ok((None, _)) | Err(Error::LeaderUnavailable | Error::WriteTimeout) => {}
                     Err(error) => return Err(error),
                 }
@@ -214,7 +215,8 @@ impl RoutedLog {
         })
     }
 
-    /// Another node of this node's rack that has an in-sync replica, unless the leader is in the rack.
+    /// Finds an in-sync follower in this node's rack to read from, which avoids traffic between racks. `None` if there
+    /// is none, or if the replica chosen for this rack is the leader or this node.
     fn follower_in_rack(&self) -> Option<NodeId> {
         let image = &self.leaders.metadata.borrow().image;
         let rack = image.nodes.get(&self.leaders.own.registry.links().node().node_id)?.rack.as_deref()?;

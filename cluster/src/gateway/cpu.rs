@@ -1,4 +1,5 @@
-//! Where the processor-heavy work of requests runs: on the calling thread, or on one of a limited number of threads.
+//! Runs the CPU-intensive parts of requests: small jobs on the calling thread, larger ones on a limited number of
+//! separate threads.
 
 use std::time::Duration;
 
@@ -11,23 +12,23 @@ use tokio::time::Instant;
 use super::Gateway;
 use crate::limits::{LimitKind, Permits};
 
-/// The largest work that runs on the calling thread, in bytes. More would delay other requests.
+/// The largest input, in bytes, that is processed on the calling thread. Larger jobs would delay other requests.
 const INLINE_BYTES: usize = 256 << 10;
-/// How long work waits for a thread.
+/// How long a CPU-intensive job waits for a worker thread before it fails.
 const THREAD_WAIT: Duration = Duration::from_secs(60);
 const DESCRIPTION_WAIT: Duration = Duration::from_secs(30);
 
-/// How much processor time some work takes.
+/// An estimate of the CPU time that a job needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// As much as reading so many bytes.
+    /// Comparable to parsing this many bytes.
     Bytes(usize),
-    /// It unpacks compressed batches. A few bytes can take long, and the memory is counted only when they are unpacked.
+    /// Work such as decompression, where a small input can take long and the memory needed is not known in advance.
     Heavy,
 }
 
 impl Work {
-    /// The work of reading these stored batches.
+    /// Estimates the CPU cost of decoding these record batches.
     pub fn on_batches(batches: &Bytes) -> Self {
         let is_compressed =
             StoredBatches::new(batches.clone()).flatten().any(|batch| batch.header.codec() != Codec::None);
@@ -41,21 +42,21 @@ impl Work {
 }
 
 impl Gateway {
-    /// Waits for the permit to copy the state of a coordinator, such as the offsets of a group. The size of the copy is
-    /// not known before it exists, so the caller keeps the permit until it has built its response.
+    /// Waits for a permit to copy coordinator state, such as a group's offsets. The size of the copy is not known in
+    /// advance, so the caller holds the permit until it has built its response.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] if it has got none in time.
+    /// [`Error::Overloaded`] if no permit becomes available in time.
     pub async fn description_permit(&self) -> Result<Permits, Error> {
         let mut permit = Permits::default();
         Box::pin(permit.wait(self.limit(LimitKind::Descriptions), 1, Instant::now() + DESCRIPTION_WAIT)).await?;
         Ok(permit)
     }
 
-    /// Runs `job` where it delays no other request.
+    /// Runs `job` inline if it is small, and otherwise on a separate thread so that it delays no other request.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] if it has got no thread in time; [`Error::Internal`] if it panicked.
+    /// [`Error::Overloaded`] if no thread becomes available in time; [`Error::Internal`] if the job panicked.
     pub async fn compute<T: Send + 'static>(
         &self,
         work: Work,
@@ -66,7 +67,8 @@ impl Gateway {
             Work::Bytes(_) => LimitKind::Threads,
             Work::Heavy => LimitKind::Cores,
         };
-        // The job waits for nothing, so these kinds come last, and the caller may hold any permits.
+        // These permits are always acquired last and the job waits for nothing else, so the caller may hold any other
+        // permits without risking a deadlock.
         let mut permit = Permits::default();
         Box::pin(permit.wait(self.limit(kind), 1, Instant::now() + THREAD_WAIT)).await?;
 
@@ -75,6 +77,6 @@ impl Gateway {
             job()
         };
         let done = run_blocking(job).await;
-        done.map_err(|error| Error::Internal(format!("work on a thread of its own was cut off: {error}")))
+        done.map_err(|error| Error::Internal(format!("a job on a worker thread did not finish: {error}")))
     }
 }

@@ -1,4 +1,4 @@
-//! Topics, nodes and the cluster as clients ask for them and see them.
+//! The types that clients use to create and change topics, and the descriptions of topics, nodes and the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use crate::faults::{Availability, Fault, FaultKind, Health};
 /// A topic to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopic {
-    /// The name.
     pub name: TopicName,
     /// The number of partitions; `None` for the cluster's default.
     pub partitions: Option<u32>,
@@ -28,7 +27,7 @@ pub struct NewTopic {
 pub enum EnsureOutcome {
     /// The topic was created.
     Created(Arc<Topic>),
-    /// The topic existed as requested.
+    /// The topic already existed with the requested settings.
     Unchanged(Arc<Topic>),
 }
 
@@ -46,9 +45,9 @@ pub struct TopicChange {
 pub struct TopicDescription {
     /// The topic as the metadata has it.
     pub topic: Arc<Topic>,
-    /// Its owner, if the caller may describe the cluster.
+    /// The user that owns the topic. Shown only if the caller may describe the cluster.
     pub owner: Option<Principal>,
-    /// The cluster's defaults for topics, by topic config.
+    /// The cluster's default values for topic configs, by config name.
     pub defaults: BTreeMap<String, String>,
     /// The partitions, by index.
     pub partitions: Vec<PartitionDescription>,
@@ -56,18 +55,19 @@ pub struct TopicDescription {
     pub health: Health,
 }
 
-/// The offsets and the size of a partition. They are `None` if the partition is not open on this node.
+/// The offsets and the size of a partition. They are `None` if its leader has not reported them. `latest`,
+/// `last_stable` and `records_end` are also `None` until a new leader has established its high watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// The earliest offset.
     pub earliest: Option<Offset>,
     /// The high watermark.
     pub latest: Option<Offset>,
-    /// No transaction is open below this offset.
+    /// The last stable offset: no transaction is open below it.
     pub last_stable: Option<Offset>,
-    /// The offset after the last plain or committed record below `last_stable`.
+    /// The offset after the last non-transactional or committed record below `last_stable`.
     pub records_end: Option<Offset>,
-    /// Bytes of its segments.
+    /// The total size of the partition's segments.
     pub size_bytes: Option<u64>,
     /// Whether the partition can be read and written.
     pub availability: Availability,
@@ -76,15 +76,15 @@ pub struct PartitionDescription {
 /// A node of the cluster.
 #[derive(Debug, Clone)]
 pub struct NodeDescription {
-    /// The node as it registered.
+    /// The node's registration in the cluster metadata.
     pub node: Node,
-    /// Whether it votes on metadata.
+    /// Whether the node is a voter in the metadata quorum.
     pub is_voter: bool,
-    /// Whether it leads any partition.
+    /// Whether the node leads any partition.
     pub is_leading: bool,
-    /// The number of partitions that it leads, of the topics that the caller may know of.
+    /// The number of partitions that the node leads, counting only topics that the caller may describe.
     pub leaders: usize,
-    /// The number of partitions of these topics that it has a replica of.
+    /// The number of replicas on the node, counting only topics that the caller may describe.
     pub replicas: usize,
 }
 
@@ -107,17 +107,16 @@ pub struct ClusterDescription {
     pub health: Health,
 }
 
-/// How this node stands in its cluster.
+/// The state that this node's readiness check is based on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeReadiness {
-    /// Whether the voters confirm it.
+    /// Whether the node may serve clients, because a majority of the voters keeps renewing its lease.
     pub is_online: bool,
-    /// The number of its replicas that are not in sync. Replicas that a reassignment is filling do not count.
+    /// The number of this node's replicas that are out of sync, excluding replicas that a reassignment is still adding.
     pub lagging_replicas: usize,
 }
 
 impl Gateway {
-    /// Describes this node.
     pub fn readiness(&self) -> NodeReadiness {
         let image = self.metadata().image;
         let me = self.broker.config().node_id;
@@ -129,7 +128,6 @@ impl Gateway {
         }
     }
 
-    /// Describes the cluster.
     pub fn describe_cluster(&self) -> ClusterDescription {
         let published = self.metadata();
         let quorum = self.broker.quorum();

@@ -1,4 +1,5 @@
-//! The only entry for protocols: each operation on topics, records and the cluster has a caller.
+//! The gateway is the single entry point through which the protocols (HTTP, WebSocket and Kafka) reach topics, records
+//! and the cluster. Every operation runs on behalf of a caller.
 
 mod cluster;
 mod cpu;
@@ -73,25 +74,25 @@ use crate::broker::caller::Caller;
 use crate::limits::{Limit, LimitKind};
 use crate::partition::Partition;
 
-/// How long a request waits for the metadata that its client has seen on another node.
+/// How long a request waits for this node to reach a metadata version that the client has already seen on another node.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// All operations of a node, on behalf of one caller. Cheap to clone.
 ///
-/// Operations on topics, groups, the cluster and accounts check the caller's rights, and can fail with
-/// [`Error::Access`]. Lists leave out what the caller may not describe. Functions that return no `Result` check
+/// Operations on topics, groups, the cluster and accounts check the caller's permissions, and can fail with
+/// [`Error::Access`]. Lists omit anything that the caller may not describe. Functions that return no `Result` check
 /// nothing.
 #[derive(Debug, Clone)]
 pub struct Gateway {
     broker: Broker,
     caller: Arc<Caller>,
-    /// The one request that this gateway serves, if that is audited.
+    /// The request that this gateway serves, if the request is audited.
     request: Option<Arc<AuditedRequest>>,
 }
 
 impl Gateway {
-    /// Creates the gateway of a trusted caller, which may do everything. [`Gateway::on_behalf_of`] makes those of other
-    /// callers.
+    /// Creates a gateway that skips all permission checks (a trusted caller). Use [`Gateway::on_behalf_of`] for
+    /// authenticated users.
     pub fn new(broker: &Broker, caller: Principal) -> Self {
         Self {
             broker: broker.clone(),
@@ -100,7 +101,6 @@ impl Gateway {
         }
     }
 
-    /// The caller of the operations.
     pub fn caller(&self) -> &Principal {
         &self.caller.principal
     }
@@ -128,12 +128,11 @@ impl Gateway {
         self.broker.now()
     }
 
-    /// The clock of the node.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         self.broker.clock()
     }
 
-    /// The current metadata on this node, with all topics. See [`Gateway::sees_topic`].
+    /// This node's current metadata, not filtered by the caller's permissions. Filter it with [`Gateway::sees_topic`].
     pub fn metadata(&self) -> VersionedImage {
         self.broker.metadata()
     }
@@ -143,8 +142,8 @@ impl Gateway {
         (!self.broker.leaders().is_alone()).then(|| self.metadata().version)
     }
 
-    /// Waits for some seconds at most until this node has the metadata of `version`. Returns whether it has, or is
-    /// alone.
+    /// Waits up to 2 s for this node's metadata to reach `version`. Returns true if it did, or if this is the only
+    /// node.
     pub async fn catch_up(&self, version: u64) -> bool {
         if self.shared_version().is_none_or(|own| own >= version) {
             return true;
@@ -153,6 +152,8 @@ impl Gateway {
         tokio::time::timeout(CATCH_UP_WAIT, metadata.wait_for(|now| now.version >= version)).await.is_ok()
     }
 
+    /// Checks that no other node leads the partition.
+    ///
     /// # Errors
     /// [`Error::NotLeader`] if the partition exists and another node leads it.
     pub fn check_leader(&self, topic: &str, partition: PartitionIndex) -> Result<(), Error> {
@@ -162,7 +163,7 @@ impl Gateway {
             .map_or(Ok(()), |leader| Err(Error::NotLeader { leader }))
     }
 
-    /// A partition, if this node leads it; `None` if its calls are forwarded.
+    /// Returns a partition if this node leads it, or `None` if its requests must be forwarded.
     fn led_here(&self, topic: &Topic, partition: PartitionIndex) -> Result<Option<Arc<Partition>>, Error> {
         match self.broker.partitions().leading(topic, partition) {
             local if self.broker.leaders().is_alone() => local.map(Some),
@@ -172,28 +173,30 @@ impl Gateway {
         }
     }
 
-    /// The caller's share of the memory for the bodies of requests.
+    /// The caller's per-user limit on memory for request bodies.
     pub fn request_memory(&self) -> &Limit {
         self.limit(LimitKind::Requests)
     }
 
-    /// The caller's share of the memory for responses, and for the records that are read for them.
+    /// The caller's per-user limit on memory for responses, including the records that are read for them.
     pub fn response_memory(&self) -> &Limit {
         self.limit(LimitKind::Responses)
     }
 
-    /// The caller's share of one of the node's limits. A trusted caller has no shares.
+    /// The caller's per-user limit for one of the node's resources. For a caller that is exempt from permission checks,
+    /// this is the node-wide limit.
     pub fn limit(&self, kind: LimitKind) -> &Limit {
         self.caller.user_limits.of(kind)
     }
 
-    /// Whether the node may begin a request that has arrived at `now`. If not, [`Gateway::check_lease`] decides.
+    /// Whether the node's lease, its permission to serve clients, is valid for a request that arrived at `now`. If not,
+    /// call [`Gateway::check_lease`].
     pub fn has_lease_at(&self, now: std::time::Instant) -> bool {
         self.broker.node_lease().is_valid_at(now.into())
     }
 
-    /// Makes sure that the node may answer clients. A protocol calls this before it looks at a request or its
-    /// credential. It waits for about a second while the node is in doubt.
+    /// Checks that the node holds its lease and so may serve clients. A protocol calls this before it examines a
+    /// request or its credential. During the lease's grace period, this waits for about a second for a renewal.
     ///
     /// # Errors
     /// [`Error::NodeLeaseExpired`].
@@ -201,7 +204,7 @@ impl Gateway {
         self.broker.node_lease().check().await
     }
 
-    /// Waits until the node has lost its standing. Streams end then.
+    /// Waits until this node's lease (its permission to serve clients) expires, at which point streams must be closed.
     pub async fn until_lease_expires(&self) {
         self.broker.node_lease().until_expired_is(true).await;
     }
@@ -216,13 +219,13 @@ impl Gateway {
         self.broker.until_draining().await;
     }
 
-    /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
+    /// Updates the partition health and disk-full metrics to the values that `/v1/cluster` reports.
     pub fn show_health(&self) {
         self.broker.show_health();
         self.show_audit_outbox();
     }
 
-    /// Checks that a topic with this name can be created, changed, deleted, written to and trimmed.
+    /// Rejects an attempt to create, change, delete, write to or trim an internal topic.
     ///
     /// # Errors
     /// [`Error::Invalid`] for internal topics, unless the caller is the node itself.

@@ -1,8 +1,8 @@
-//! The sequence with which an unknown producer begins, if it sends its batches in order.
+//! Determines the first sequence to accept from an unknown producer that sends its batches in order.
 //!
-//! A sequence above 0 has two meanings: the producer has expired here, or its earlier batches were refused and will
-//! come again. Such a producer repeats its oldest batch first. So the sequence is refused once, and is accepted if it
-//! comes again before a lower one.
+//! A first sequence above 0 is ambiguous: either the producer's state has expired here, or its earlier batches were
+//! rejected and will be retried. Such a producer retries its oldest batch first. The sequence is therefore rejected
+//! once, and accepted if it arrives again before any lower sequence does.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,9 +11,10 @@ use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
-/// The most producers that one partition waits for. Beyond it, the oldest has to send its batch once more.
+/// The maximum number of unknown producers tracked per partition. Beyond that, the oldest entry is dropped, and its
+/// producer needs one more retry.
 const PRODUCERS_MAX: usize = 256;
-/// After this time without a copy, the producer has given its batch up.
+/// If no retry arrives within this time, the producer is assumed to have abandoned its batch.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -28,7 +29,7 @@ struct LowestSequence {
 }
 
 impl FirstSequences {
-    /// Notes a batch that would be the first of its producer. Returns whether it repeats the lowest one so far.
+    /// Records a batch from an unknown producer. Returns whether it is a retry of the lowest sequence seen so far.
     pub(crate) fn note(&mut self, producer: ProducerSequence, now: Instant) -> bool {
         let seen = LowestSequence { producer, seen_at: now };
         let is_same =

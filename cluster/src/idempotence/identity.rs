@@ -1,4 +1,5 @@
-//! Stamps of requests. A retry gets the same stamp on every node and in every version, because logs contain the stamps.
+//! Derives a producer id, epoch and sequence from an idempotency key or a producer name. These values are stored in the
+//! logs, so a retry must get the same values on every node and in every release.
 
 use std::fmt;
 
@@ -14,7 +15,7 @@ use twox_hash::XxHash3_64;
 pub struct ContentHash(u64);
 
 impl ContentHash {
-    /// The hash of an empty content.
+    /// Starts a new hash, seeded from the cluster's secret.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
@@ -22,12 +23,12 @@ impl ContentHash {
         Ok(Self(secret(image)?.content_seed()))
     }
 
-    /// Adds a field. The hash of the fields before it is its seed, so the boundaries between fields matter.
+    /// Adds a field. The hash so far is used as the seed, so field boundaries affect the result.
     pub fn field(&mut self, bytes: &[u8]) {
         self.0 = XxHash3_64::oneshot_with_seed(self.0, bytes);
     }
 
-    /// The upper 31 bits, for the sequence of a stamp.
+    /// Returns the upper 31 bits of the hash, which are stored as the batch's sequence number.
     pub fn finish(self) -> i32 {
         i32::try_from(self.0 >> 33).unwrap_or(i32::MAX)
     }
@@ -44,16 +45,17 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
     image.secret.ok_or(Error::LeaderUnavailable)
 }
 
-/// The topic within which an `Idempotency-Key` names a request.
+/// The scope of an `Idempotency-Key`. The same key in another topic identifies a different request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyScope {
     pub(crate) topic: TopicId,
-    /// The number of partitions over which the records are spread, unless that is the topic's first number. A partition
-    /// can then tell with which number it has got a key.
+    /// The number of partitions over which the records are spread; `None` if it is the topic's original count. This
+    /// lets a partition tell under which partition count it received a key.
     pub(crate) partitions: Option<u32>,
 }
 
-/// The stamp of piece `piece` of a request with an `Idempotency-Key`. `content` is the [`ContentHash`] of the piece.
+/// Derives the producer id, epoch and sequence by which a request with an `Idempotency-Key` is deduplicated. A request
+/// can be written in several parts: `piece` is the part's number, and `content` is its [`ContentHash`].
 ///
 /// # Errors
 /// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
@@ -72,11 +74,11 @@ pub(crate) fn producer_of_key(
     Ok(ProducerSequence { id: secret(image)?.derive_id(IDEMPOTENCY_KEY_IDS, fields), epoch: 0, sequence: content })
 }
 
-/// The stamp of records that a producer sends under a name.
+/// Derives the producer id, epoch and sequence for records from a producer that identifies itself by name.
 ///
 /// # Errors
-/// [`Error::ProducerFenced`] if the name is bound to a later epoch; [`Error::Invalid`] if the epoch was not assigned;
-/// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
+/// [`Error::ProducerFenced`] if the name is registered with a later epoch; [`Error::Invalid`] if the epoch was not
+/// assigned; [`Error::LeaderUnavailable`] if the cluster has no secret yet.
 pub(crate) fn producer_of_name(
     image: &MetadataImage,
     name: &str,
@@ -89,7 +91,8 @@ pub(crate) fn producer_of_name(
         Some(bound) if epoch < bound.epoch => return Err(Error::ProducerFenced { current: bound.epoch }),
         _ => {
             let detail = format!(
-                "epochs from {FIRST_ASSIGNED_EPOCH} on are given out by PUT /v1/producers/{{name}}, and this one was not"
+                "this epoch was not assigned to the producer; an epoch of {FIRST_ASSIGNED_EPOCH} or higher must be \
+                 requested with PUT /v1/producers/{{name}}"
             );
             return Err(Error::Invalid(vec![Violation {
                 pointer: "Producer-Epoch".to_owned(),
@@ -101,7 +104,7 @@ pub(crate) fn producer_of_name(
     Ok(ProducerSequence { id, epoch: epoch_in_batch(epoch), sequence })
 }
 
-/// The partition for records without a key, if the request has a stamp: a retry has to go to the same partition.
+/// Chooses the partition for keyless records of an idempotent request, so that a retry goes to the same partition.
 pub(crate) fn partition_of_producer(producer: ProducerSequence, partition_count: u32) -> PartitionIndex {
     let hash = (producer.id & (IDEMPOTENCY_KEY_IDS - 1)).cast_unsigned();
     PartitionIndex::new(u32::try_from(hash % u64::from(partition_count.max(1))).unwrap_or(0))

@@ -1,9 +1,9 @@
-//! The node's limit on the memory in which partitions remember producers and keys. No client can exceed it by writing
-//! to many partitions.
+//! Limits the memory that all of a node's partitions use for producer state and idempotency keys. A client cannot get
+//! around this limit by writing to many partitions.
 //!
-//! While the node is below the limit, each partition remembers what its own config allows. When the node exceeds the
-//! limit, each partition above its equal share drops as many bytes as the node is over, but never falls below that
-//! share.
+//! While the node is below the limit, each partition keeps what its own config allows. Above the limit, each partition
+//! that uses more than an equal part of the limit evicts as many bytes as the node is over, but never shrinks below
+//! that equal part.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,14 +13,14 @@ use metrics::Gauge;
 use tidegate_storage::ProducerState;
 use tokio::time::Instant;
 
-/// The memory of all partitions.
+/// The node-wide memory limit for producer state, and its current usage.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
     bytes_max: usize,
-    /// Idle partitions drop expired entries at this interval.
+    /// How often an idle partition drops its expired producer state and idempotency keys.
     idle_check: Duration,
     bytes_used: AtomicUsize,
-    /// The number of partitions that use any.
+    /// The number of partitions that currently hold producer state.
     users: AtomicUsize,
     producers: Gauge,
     keys: Gauge,
@@ -46,7 +46,9 @@ impl MemoryLimit {
         self.bytes_used.load(Ordering::Relaxed)
     }
 
-    /// The bytes that a partition may keep if it uses `used` now.
+    /// How many bytes of producer state a partition that holds `used` bytes may keep. There is no cap while the node is
+    /// within its limit. Otherwise the partition must shrink by the node's excess, but not below an equal part of the
+    /// limit.
     fn allowed(&self, used: usize) -> usize {
         match self.bytes_used.load(Ordering::Relaxed).saturating_sub(self.bytes_max) {
             0 => usize::MAX,
@@ -63,7 +65,7 @@ impl MemoryLimit {
     }
 }
 
-/// What one partition uses of the [`MemoryLimit`].
+/// One partition's usage of the [`MemoryLimit`].
 #[derive(Debug)]
 pub(crate) struct MemoryUsage {
     limit: Arc<MemoryLimit>,
@@ -74,7 +76,7 @@ pub(crate) struct MemoryUsage {
 }
 
 impl MemoryUsage {
-    /// The share of a log that was just opened. It has to be checked at once, because all logs together may exceed the
+    /// Starts tracking a newly opened log. Its first check is due immediately, because all logs together may exceed the
     /// limit.
     pub(crate) fn new(limit: Arc<MemoryLimit>, state: &ProducerState, now: Instant) -> Self {
         let mut usage = Self { limit, producers: 0, keys: 0, bytes: 0, next_check: None };
@@ -83,25 +85,25 @@ impl MemoryUsage {
         usage
     }
 
-    /// The bytes that the partition may keep.
+    /// How many bytes of producer state and idempotency keys this partition may keep.
     pub(crate) fn allowed(&self) -> usize {
         self.limit.allowed(self.bytes)
     }
 
-    /// Counts what the partition remembers now, after it has dropped expired entries. An idle partition has to do so
-    /// again at [`MemoryUsage::next_check`].
+    /// Records the partition's usage after it has dropped expired entries. An idle partition must repeat this at
+    /// [`MemoryUsage::next_check`].
     pub(crate) fn update(&mut self, state: &ProducerState, now: Instant) {
         let (producers, keys) = state.counts();
         self.set(producers, keys, state.bytes());
         self.next_check = (self.bytes > 0).then(|| now + self.limit.idle_check);
     }
 
-    /// When an idle partition has to drop expired entries; `None` if it remembers nothing.
+    /// When an idle partition must next drop expired producer state; `None` if it has none.
     pub(crate) fn next_check(&self) -> Option<Instant> {
         self.next_check
     }
 
-    /// Returns the whole share: the log is closed.
+    /// Releases all of the partition's usage when its log is closed.
     pub(crate) fn clear(&mut self) {
         self.set(0, 0, 0);
         self.next_check = None;
@@ -129,8 +131,8 @@ impl Drop for MemoryUsage {
 mod tests {
     use super::*;
 
-    /// Below the limit no partition has to drop anything. Above it, partitions with more than an equal share drop what
-    /// the node is over.
+    /// Below the limit, no partition evicts anything. Above it, partitions that use more than an equal part evict the
+    /// excess.
     #[test]
     fn the_largest_users_shrink() {
         let limit = MemoryLimit::new(1_000, Duration::ZERO);

@@ -1,12 +1,12 @@
-//! Recognises repeated requests: decides whether an append is new, a duplicate, or too early. It knows no log files and
-//! no tasks.
+//! Deduplicates retries by deciding whether an append is new, a duplicate, or out of order. This module uses no log
+//! files and no tasks.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `identity` | the stamps of requests with a key or a producer's name |
+//! | `identity` | deriving a producer id, epoch and sequence from an idempotency key or a producer name |
 //! | `producer_ids` | assigning producer ids, and binding names to them |
 //! | `reorder_buffer` | appends that arrived before earlier ones of their producer |
-//! | `first_sequences` | where an unknown producer begins that sends in order |
+//! | `first_sequences` | the first sequence to accept from an unknown producer that sends in order |
 //! | `memory_limit` | the node's limit on the memory for producers and keys |
 
 mod first_sequences;
@@ -31,36 +31,39 @@ pub(crate) use self::producer_ids::{ProducerIds, check_assigned};
 pub(crate) use self::reorder_buffer::{ReorderBuffer, SequenceGap};
 use crate::stored::append::{Append, Payload};
 
-/// What the leader does with an append.
+/// The result of the leader's duplicate and sequence check, which determines what happens to an append.
 #[derive(Debug)]
 pub(crate) enum Decision {
-    /// Write it.
+    /// The append is new and is written.
     Write,
-    /// A crash has left only the first `written` batches of the request, from the offset `first` on. Write the others.
+    /// The append retries a request that a crash left partly written. Its first `written` batches are already in the
+    /// log, starting at offset `first`, so only the remaining batches are written.
     Resume {
         first: Offset,
         written: usize,
     },
-    /// An earlier copy has these first and last offsets.
+    /// The append is a duplicate. The original has these first and last offsets.
     Duplicate(Offset, Offset),
-    /// An earlier copy was written somewhere below this offset, perhaps with other records between its batches.
+    /// The append is a duplicate, but the original's exact offsets are unknown or not consecutive. They lie below this
+    /// offset.
     Forgotten {
         below: Offset,
     },
-    /// Earlier records of the producer are missing, and may be on their way. Hold the append for them.
+    /// Earlier records from the producer are missing and may still arrive, so the append waits in the reorder buffer.
     Buffer(SequenceGap),
     Refuse(Error),
 }
 
 impl Decision {
-    /// The decision for a batch that cannot have overtaken another one. It is never held: its producer may wait for
-    /// all answers before it repeats the missing batch.
+    /// Adjusts the result of the sequence check for a producer whose batches arrive in order. After a sequence gap, its
+    /// batch is never held back to wait for the missing batch, because the producer may wait for all responses before
+    /// it resends that batch.
     pub(crate) fn in_order(self, producer: ProducerSequence, first: &mut FirstSequences, now: Instant) -> Self {
         match self {
             Self::Buffer(gap) if gap.expected.is_some() => Self::Refuse(gap.into()),
             Self::Buffer(_) if first.note(producer, now) => Self::Write,
             Self::Buffer(_) => Self::Refuse(Error::LeaderUnavailable),
-            // This batch can still be refused, or its write can fail.
+            // Remember sequence 0 too, because this batch can still be rejected or its write can fail.
             Self::Write if producer.sequence == 0 => {
                 first.note(producer, now);
                 Self::Write
@@ -70,15 +73,15 @@ impl Decision {
     }
 }
 
-/// Decides what to do with an append, given the producers as they are after all appends before it. An append has no
-/// stamp, one stamp, or one for each of its batches. Several stamps are always those of a key.
+/// Decides what to do with an append, given the producer state after all preceding appends. An append has no producer
+/// sequence, one, or one per batch. Only requests with an idempotency key have several.
 pub(crate) fn decide(append: &Append, state: &PlannedState<'_>, bound_epochs: &BoundEpochs) -> Decision {
     // The producer's name may have been bound to a new epoch while the append waited.
     if let Some(current) = append.sequences.last().and_then(|(producer, _)| bound_epochs.fence(*producer)) {
         return Decision::Refuse(Error::ProducerFenced { current });
     }
     if is_unbound(append, bound_epochs) {
-        // The name was unbound while the append waited. A retry gets the reason.
+        // The name was unbound while the append waited. The client's retry gets the specific error.
         return Decision::Refuse(Error::LeaderUnavailable);
     }
     match append.sequences.as_slice() {
@@ -88,7 +91,7 @@ pub(crate) fn decide(append: &Append, state: &PlannedState<'_>, bound_epochs: &B
     }
 }
 
-/// Whether the records have an id that only a bound name can have, and no name is bound to it.
+/// Whether the append's producer id is reserved for named producers, but no producer name is registered for it.
 fn is_unbound(append: &Append, bound_epochs: &BoundEpochs) -> bool {
     let Some(Payload::Records { producer: Some(producer), .. }) = append.payload else { return false };
     matches!(ProducerId::from_i64(producer.id), Some(ProducerId::Assigned(_))) && !bound_epochs.contains(producer.id)
@@ -111,7 +114,7 @@ fn decide_one(producer: ProducerSequence, records: u32, was_buffered: bool, stat
     }
 }
 
-/// Decides on the batches of one request with a key.
+/// Decides what to do with a multi-batch request that has an idempotency key.
 fn decide_all(sequences: &[(ProducerSequence, u32)], state: &PlannedState<'_>) -> Decision {
     let mut found = Vec::with_capacity(sequences.len());
     for (producer, records) in sequences {
@@ -122,17 +125,17 @@ fn decide_all(sequences: &[(ProducerSequence, u32)], state: &PlannedState<'_>) -
         }
     }
     let written = found.iter().take_while(|batch| batch.is_some()).count();
-    // Other records may stand before the batches that were written later.
+    // If a retry completed the request, other records may lie between its batches.
     let has_gap =
         found.windows(2).any(|pair| matches!(pair, [Some((_, last)), Some((first, _))] if last.next() != *first));
     match (found.first().copied().flatten(), found.last().copied().flatten()) {
         (Some(_), Some((_, last))) if written == found.len() && has_gap => Decision::Forgotten { below: last.next() },
         (Some((first, _)), Some((_, last))) if written == found.len() => Decision::Duplicate(first, last),
         (None, None) if found.iter().all(Option::is_none) => Decision::Write,
-        // The oldest keys expire first, so the request was complete. A crash would have taken the last batches.
+        // The oldest keys expire first, so the request was complete. A crash would have lost the last batches.
         (None, Some((_, last))) => Decision::Forgotten { below: last.next() },
         (Some((first, _)), None) if found[written..].iter().all(Option::is_none) => Decision::Resume { first, written },
-        _ => Decision::Refuse(Error::Internal("a request is known in the middle only".to_owned())),
+        _ => Decision::Refuse(Error::Internal("retry failed: the original is only partly stored".to_owned())),
     }
 }
 
@@ -173,7 +176,7 @@ mod tests {
         assert_eq!(format!("{decision:?}"), format!("{expected:?}"), "{written:?} {sequences:?} {was_buffered}");
     }
 
-    /// Sequences that follow are written, earlier ones are duplicates, and later ones are held once. A bound epoch
+    /// Consecutive sequences are written, earlier ones are duplicates, and later ones are buffered once. A bound epoch
     /// fences earlier epochs.
     #[test]
     fn numbered_records_are_written_once_and_in_order() {
@@ -206,7 +209,7 @@ mod tests {
     #[test]
     fn requests_of_several_batches_are_completed() {
         let producer = |id: i64| ProducerSequence { id: IDEMPOTENCY_KEY_IDS | id, epoch: 0, sequence: 7 };
-        let torn = || Decision::Refuse(Error::Internal("a request is known in the middle only".to_owned()));
+        let torn = || Decision::Refuse(Error::Internal("retry failed: the original is only partly stored".to_owned()));
         for (written, expected) in [
             (&[][..], Decision::Write),
             (&[(1, 10), (2, 12)], Decision::Resume { first: offset(10), written: 2 }),

@@ -1,5 +1,5 @@
-//! Assigns producer ids. An id is a number from a block that the node has claimed, with a keyed hash of the number:
-//! clients cannot guess the ids of others, and ids of other clusters are rejected.
+//! Assigns producer ids. An id combines a number from a block that the node has claimed with a keyed hash of that
+//! number. The hash keeps clients from guessing each other's ids, and lets the node reject ids from other clusters.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,27 +14,27 @@ use tidegate_types::{ProducerSequence, limits};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// The number of ids that a node claims at once.
+/// The number of producer ids that a node reserves in the metadata at a time.
 const BLOCK: u32 = 1_000;
-/// How often a change is tried again after another node has changed the same producer.
+/// The maximum number of attempts at a metadata change that conflicts with a concurrent change by another node.
 const ATTEMPTS_MAX: usize = 10;
-/// How long a request waits for the claims of others. Without a controller, each of them waits for its own timeout.
+/// How long a request for a producer id waits while other requests reserve a new block of ids, before it fails with
+/// `NoController`. Without a controller, each of those requests runs until its own timeout, so the waits would add up.
 const CLAIM_WAIT: Duration = Duration::from_secs(10);
 
 /// An assigned producer id with its first epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerIdentity {
-    /// The id.
     pub producer_id: i64,
-    /// The epoch to begin with.
+    /// The producer epoch that the client must start with.
     pub epoch: i64,
 }
 
-/// Assigns producer ids, and binds names to them.
+/// Assigns producer ids, and registers producer names so that a new instance of a producer fences the old one.
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     quorum: Arc<dyn MetadataQuorum>,
-    /// The numbers that this node has claimed and not assigned yet.
+    /// The unassigned part of this node's reserved block of numbers. Each number yields one producer id.
     unused: Mutex<Range<i64>>,
 }
 
@@ -52,11 +52,11 @@ impl ProducerIds {
         Ok(id_of_number(&self.image().secret.ok_or(Error::LeaderUnavailable)?, number))
     }
 
-    /// Begins the next epoch of a name. Clients that use an earlier epoch of the name are fenced.
+    /// Registers (binds) a producer name with a new epoch, which fences clients that use an earlier epoch.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if too many names are bound; [`Error::Overloaded`] if other nodes bind the name all the time;
-    /// [`Error::Quorum`].
+    /// [`Error::Invalid`] if too many names are registered; [`Error::Overloaded`] if other nodes keep registering the
+    /// same name; [`Error::Quorum`].
     pub(crate) async fn bind(&self, name: &str) -> Result<ProducerIdentity, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let image = self.image();
@@ -70,7 +70,8 @@ impl ProducerIds {
                 CommandResult::Refused(CommandRejection::ProducerChanged) => _ = self.quorum.barrier().await?,
                 CommandResult::Refused(CommandRejection::TooManyProducers) => {
                     let detail = format!(
-                        "this user has its share of the {} producer names; unbind some",
+                        "cannot register the name: this user has reached its per-user limit within the {} producer \
+                         names that a cluster allows; remove unused names with DELETE /v1/producers/{{name}}",
                         limits::BOUND_PRODUCERS_MAX
                     );
                     return Err(Error::Invalid(vec![Violation {
@@ -80,17 +81,17 @@ impl ProducerIds {
                     }]));
                 }
                 CommandResult::Refused(rejection) => {
-                    return Err(Error::Internal(format!("the producer was not bound: {rejection}")));
+                    return Err(Error::Internal(format!("failed to register the producer name: {rejection}")));
                 }
             }
         }
-        Err(Error::Overloaded { what: "bindings of the producer" })
+        Err(Error::Overloaded { what: "concurrent changes to this producer name" })
     }
 
-    /// Removes the binding of a name. Returns whether there was one.
+    /// Removes a producer name's registration from the metadata. Returns whether the name was registered.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] if other nodes bind the name all the time; [`Error::Quorum`].
+    /// [`Error::Overloaded`] if other nodes keep registering the same name; [`Error::Quorum`].
     pub(crate) async fn unbind(&self, name: &str) -> Result<bool, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let image = self.image();
@@ -100,14 +101,14 @@ impl ProducerIds {
                 CommandResult::Done { .. } => return Ok(true),
                 CommandResult::Refused(CommandRejection::ProducerChanged) => _ = self.quorum.barrier().await?,
                 CommandResult::Refused(rejection) => {
-                    return Err(Error::Internal(format!("the producer was not unbound: {rejection}")));
+                    return Err(Error::Internal(format!("failed to remove the producer name: {rejection}")));
                 }
             }
         }
-        Err(Error::Overloaded { what: "bindings of the producer" })
+        Err(Error::Overloaded { what: "concurrent changes to this producer name" })
     }
 
-    /// The next number, from a new block if the last one is used up.
+    /// Returns the number for the next producer id, reserving a new block of numbers if the last block is used up.
     async fn next_number(&self) -> Result<i64, Error> {
         let mut unused = timeout(CLAIM_WAIT, self.unused.lock()).await.map_err(|_| Error::NoController)?;
         if let Some(number) = unused.next() {
@@ -119,7 +120,7 @@ impl ProducerIds {
             match self.quorum.propose(Command::ClaimProducerIds { first, count: BLOCK }).await? {
                 CommandResult::Done { .. } => {
                     *unused = first + 1..first + 1 + i64::from(BLOCK);
-                    return unused.next().ok_or_else(|| Error::Internal("an empty block of producer ids".to_owned()));
+                    return unused.next().ok_or_else(|| Error::Internal("a new producer id block is empty".to_owned()));
                 }
                 CommandResult::Refused(CommandRejection::ProducerIdsClaimed { next }) if next != first => first = next,
                 CommandResult::Refused(rejection) => {
@@ -127,7 +128,7 @@ impl ProducerIds {
                 }
             }
         }
-        Err(Error::Quorum("others claim producer ids all the time".to_owned()))
+        Err(Error::Quorum("other nodes kept claiming the same producer ids; retry".to_owned()))
     }
 
     fn image(&self) -> Arc<MetadataImage> {
@@ -135,13 +136,13 @@ impl ProducerIds {
     }
 }
 
-/// The producer id with this number.
+/// Builds a producer id from a reserved number and its keyed hash, so that clients cannot guess ids.
 pub(super) fn id_of_number(secret: &ClusterSecret, number: i64) -> i64 {
     let hash = secret.derive_id(NAMED_IDS, &[b"number", &number.to_be_bytes()]);
     number << CHECK_BITS | (hash & ((1 << CHECK_BITS) - 1))
 }
 
-/// Checks that this cluster has assigned the id of a stamp, and not to a producer with a name.
+/// Checks that this cluster assigned the producer id, and that the id does not belong to a named producer.
 ///
 /// # Errors
 /// [`Error::UnknownProducerId`]; [`Error::LeaderUnavailable`] if the cluster has no secret yet.

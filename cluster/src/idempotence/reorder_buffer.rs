@@ -1,5 +1,5 @@
-//! Holds appends that arrive before earlier ones of their producer: requests on several connections can overtake each
-//! other.
+//! Buffers appends that arrive ahead of earlier sequences from the same producer. This happens because requests on
+//! different connections can overtake each other.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use tokio::time::Instant;
 
 use crate::stored::append::Append;
 
-/// The longest time for which an append is held.
+/// The maximum time that an append waits in the buffer.
 const REORDER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most appends that are held for one producer.
+/// The maximum number of buffered appends per producer.
 const PER_PRODUCER_MAX: usize = 4;
-/// The most appends that are held in one partition. They use up the partition's limit on waiting requests.
+/// The maximum number of buffered appends per partition. They count against the partition's limit on waiting requests.
 const ALL_MAX: usize = 256;
 
-/// Records of a producer that arrived before earlier ones.
+/// A gap in a producer's sequence numbers, which means that an append has overtaken an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SequenceGap {
-    /// The stamp of the records.
+    /// The producer id, epoch and sequence that arrived.
     pub(crate) producer: ProducerSequence,
     /// The sequence that the partition expects; `None` if it does not know the producer.
     pub(crate) expected: Option<i32>,
@@ -32,10 +32,10 @@ impl From<SequenceGap> for Error {
     }
 }
 
-/// The appends that a partition holds.
+/// A partition's out-of-order appends, which are waiting for earlier sequences.
 #[derive(Debug, Default)]
 pub(crate) struct ReorderBuffer {
-    /// In the order of `until`.
+    /// The waiting appends, ordered by the time at which they time out.
     buffered: Vec<BufferedAppend>,
 }
 
@@ -44,12 +44,12 @@ struct BufferedAppend {
     append: Append,
     gap: SequenceGap,
     until: Instant,
-    /// Lookups of the same request. They are decided after the append.
+    /// Pending checks of whether this same request has already been written. They are processed after the append.
     lookups: Vec<Append>,
 }
 
 impl BufferedAppend {
-    /// The append with its lookups, for the partition's queue.
+    /// Returns the append and the duplicate checks that wait for it, so that they can rejoin the partition's queue.
     fn release(mut self, was_buffered: bool) -> impl Iterator<Item = Append> {
         self.append.was_buffered = was_buffered;
         std::iter::once(self.append).chain(self.lookups)
@@ -62,21 +62,21 @@ impl BufferedAppend {
 }
 
 impl ReorderBuffer {
-    /// Holds an append until the missing sequence arrives. A retry replaces the copy that is already held. If the
-    /// producer has too many appends here, the one with the highest sequence is refused. A lookup is held only together
-    /// with a copy of its request.
+    /// Buffers an append until the missing sequence arrives. A retry replaces its buffered original. If the producer
+    /// has too many buffered appends, the append with the highest sequence is rejected. A duplicate lookup is buffered
+    /// only if the request that it looks for is buffered.
     pub(crate) fn insert(&mut self, append: Append, gap: SequenceGap, now: Instant) {
         let is_full = self.buffered.len() >= ALL_MAX;
         let copy = self.buffered.iter_mut().find(|buffered| buffered.gap.producer == gap.producer);
         match (copy, append.payload.is_some()) {
             (Some(copy), false) => return copy.lookups.push(append),
             (None, false) => return append.reply.send_not_found(),
-            // The retry is held no longer than the first copy, or further retries could hold it for ever.
+            // The retry keeps the original's deadline. Otherwise retries could keep the append buffered forever.
             (Some(copy), true) => {
                 return std::mem::replace(&mut copy.append, append).reply.send(Err(Error::WriteTimeout));
             }
             (None, true) if is_full => {
-                return append.reply.send(Err(Error::Overloaded { what: "requests that wait for those before them" }));
+                return append.reply.send(Err(Error::Overloaded { what: "requests waiting for earlier sequences" }));
             }
             (None, true) => {
                 self.buffered.push(BufferedAppend { append, gap, until: now + REORDER_TIMEOUT, lookups: Vec::new() })
@@ -95,18 +95,19 @@ impl ReorderBuffer {
         }
     }
 
-    /// Removes the append with this stamp, whose turn has come, with the lookups of its request.
+    /// Removes and returns the buffered append whose sequence (`producer`) is next in line, together with the duplicate
+    /// checks that wait for it.
     pub(crate) fn take_next(&mut self, producer: ProducerSequence) -> Vec<Append> {
         let place = self.buffered.iter().position(|buffered| buffered.gap.producer == producer);
         place.map(|place| self.buffered.remove(place).release(false).collect()).unwrap_or_default()
     }
 
-    /// When the next append has been held long enough.
+    /// When the next buffered append times out.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.buffered.first().map(|buffered| buffered.until)
     }
 
-    /// Removes the appends that have been held long enough, for a second and last decision.
+    /// Removes the appends that have timed out, so that the leader can finally accept or reject them.
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<Append> {
         let mut due = Vec::new();
         while self.buffered.first().is_some_and(|buffered| buffered.until <= now) {
@@ -131,7 +132,7 @@ impl ReorderBuffer {
         due
     }
 
-    /// Refuses all held appends: the partition is being closed.
+    /// Rejects all buffered appends because the partition is closing.
     pub(crate) fn refuse_all(&mut self) {
         self.buffered.drain(..).for_each(|buffered| {
             buffered
@@ -143,7 +144,7 @@ impl ReorderBuffer {
     }
 }
 
-/// The number of records from the sequence of `from` to that of `to`; negative if `to` comes first.
+/// The number of records between the sequences `from` and `to`; negative if `to` comes first.
 fn distance(from: ProducerSequence, to: ProducerSequence) -> i64 {
     match sequences_behind(to.sequence, from.sequence) {
         Some(behind) => -i64::from(behind),

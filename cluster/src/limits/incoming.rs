@@ -1,12 +1,12 @@
-//! Counts a message, such as a request body, while a client sends it.
+//! Accounts for the memory of a message, such as a request body, while a client is sending it.
 //!
-//! Bytes count when they arrive, so a client cannot take memory by announcing a length. Partial messages can fill that
-//! limit, and then none of them could be completed. A message that does not fit therefore waits for all its missing
-//! bytes in a second limit, the reserve. If its client then sends slowly, it releases the unused part of the
-//! reservation, and waits again when more bytes have arrived.
+//! Bytes are counted as they arrive, so a client cannot claim memory just by announcing a length. However, partial
+//! messages could then fill the limit so that none of them can complete. A message that does not fit therefore waits to
+//! reserve all its remaining bytes in a second limit, the reserve. If the client then sends slowly, the message
+//! releases the unused part of its reservation, and waits again when more bytes arrive.
 //!
-//! This is the banker's algorithm. It cannot deadlock, because the missing bytes of the message that had the latest
-//! reservation always fit beside the other partial messages.
+//! This is the banker's algorithm. It cannot deadlock, because the remaining bytes of the message with the most recent
+//! reservation always fit alongside the other partial messages.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -17,20 +17,20 @@ use tokio::time::{Instant, timeout_at};
 
 use super::limit::{Limit, PausedPermit, Permit, Permits};
 
-/// A client keeps its reservation while it sends at a rate that completes the message in this time.
+/// A client keeps the memory reserved for its message as long as it sends fast enough to finish within this time.
 const RESERVATION_TIME: Duration = Duration::from_secs(20);
-/// The longest pause after which a fast client still has its reservation.
+/// How long even a fast client may stop sending before it loses the memory reserved for the rest of its message.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The bounds between small, medium and large messages. The classes are served in rotation, so that a backlog of large
 /// messages does not delay the small ones.
 const SIZE_CLASSES: [usize; 2] = [2 << 20, 16 << 20];
 
-/// The memory of a message that is being received.
+/// Accounts for the memory of a message, such as a request body, while a client is sending it.
 pub struct Incoming {
     /// The length of the message, or its upper bound.
     length: usize,
     received: usize,
-    /// Counts the bytes that arrived before the message needed the reserve.
+    /// The permit for the bytes that fit into the normal memory limit, before the message had to use reserve memory.
     first: Permit,
     reserve: Limit,
     stage: Stage,
@@ -47,7 +47,8 @@ impl std::fmt::Debug for Incoming {
 
 enum Stage {
     Unreserved,
-    /// The wait is stored, so that it keeps its place in the queue if the caller's future is dropped.
+    /// The message is waiting for reserve memory. The future is stored here, so that it keeps its place in the queue if
+    /// the caller's future is dropped.
     Waiting(BoxFuture<'static, Result<Permit, Error>>),
     Reserved {
         permit: Permit,
@@ -62,8 +63,8 @@ impl Incoming {
         Self { length, received: 0, first: limit.empty_permit(), reserve: reserve.clone(), stage: Stage::Unreserved }
     }
 
-    /// Calls `read` if there is room for `most` bytes, and counts the number of bytes that it returns. Otherwise this
-    /// returns false, and the caller has to [`reserve`](Self::reserve).
+    /// If `most` more bytes fit into the memory limit, calls `read` and counts the bytes that it reports. If they do
+    /// not fit, returns false, and the caller has to [`reserve`](Self::reserve).
     pub fn try_read(&mut self, most: usize, read: impl FnOnce() -> usize) -> bool {
         match &mut self.stage {
             Stage::Unreserved if self.first.grow(most).is_ok() => {
@@ -74,7 +75,7 @@ impl Incoming {
                 let bytes = read();
                 self.received += bytes;
                 if bytes > 0 {
-                    // The node itself may have been late, so the time that the bytes earn counts from now.
+                    // The node itself may have been slow to read, so extend the reservation from now at the earliest.
                     let now = Instant::now();
                     let earned = RESERVATION_TIME.mul_f64(bytes as f64 / self.length.max(bytes) as f64);
                     *expires_at = (now.max(*expires_at) + earned).min(now + PAUSE_MAX);
@@ -85,7 +86,7 @@ impl Incoming {
         true
     }
 
-    /// Waits until all missing bytes are reserved. Call it only when more bytes have arrived.
+    /// Waits until memory is reserved for the rest of the message. Call it only when more bytes have arrived.
     ///
     /// # Errors
     /// [`Error::Overloaded`] after `timeout`. The message must then be dropped.
@@ -109,7 +110,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// When the caller has to [`pause`](Self::pause) if no more bytes have arrived.
+    /// When the memory reservation expires unless more bytes arrive. The caller must then [`pause`](Self::pause).
     pub fn expires_at(&self) -> Option<Instant> {
         match self.stage {
             Stage::Reserved { expires_at, .. } => Some(expires_at),
@@ -117,7 +118,7 @@ impl Incoming {
         }
     }
 
-    /// Releases the part of the reservation that has not arrived.
+    /// Releases the reservation for the bytes that have not arrived yet.
     pub fn pause(&mut self) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Unreserved) {
             Stage::Reserved { mut permit, .. } => {
@@ -128,7 +129,7 @@ impl Incoming {
         };
     }
 
-    /// Waits for the client's `next` bytes, and pauses if they are late.
+    /// Waits for the client's `next` bytes, and releases the unused reservation if they are late.
     pub async fn await_client<F: Future>(&mut self, next: F) -> F::Output {
         let mut next = pin!(next);
         if let Some(expires_at) = self.expires_at() {
@@ -140,7 +141,7 @@ impl Incoming {
         next.await
     }
 
-    /// Ends the message. The permits count the bytes that were received.
+    /// Completes the message, and returns the memory permits that cover its received bytes.
     pub fn finish(self) -> Permits {
         let mut reserved = match self.stage {
             Stage::Reserved { permit, .. } => permit,

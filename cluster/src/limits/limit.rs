@@ -1,4 +1,4 @@
-//! A limit, its shares, its permits, and the queue of those who wait for one.
+//! Implements a resource limit, with its sub-limits, its permits, and a fair queue of waiters.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,48 +13,50 @@ use tokio::time::{Instant, timeout_at};
 
 use super::kind::LimitKind;
 
-/// The limits of listeners and peers. The list belongs to the process, as the recorder of metrics does.
+/// The listener and peer limits that are reported in metrics. The list is process-wide, like the metrics recorder.
 static WITH_METRICS: Mutex<Vec<Weak<Inner>>> = Mutex::new(Vec::new());
 
-/// A limit on bytes or on things, or one owner's share of such a limit. Clones count together.
+/// A semaphore that limits the bytes or items in use. It can be a sub-limit, which is nested in another limit and
+/// belongs to one owner, such as a user. Clones share the same counter.
 #[derive(Debug, Clone)]
 pub struct Limit(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     kind: LimitKind,
-    /// The size of the whole limit, also in a share.
+    /// The size of the top-level limit, even if this is a sub-limit.
     size: usize,
     used: AtomicUsize,
-    /// The part of `used` that [`PausedPermit`]s hold.
+    /// The part of `used` held by work that needs more capacity before it can finish; see [`PausedPermit`].
     paused: AtomicUsize,
-    /// What this is a share of.
+    /// The enclosing limit, if this is a sub-limit.
     parent: Option<Limit>,
-    /// Only the whole limit has waiters. The flag saves the lock while there are none.
+    /// Lets releases skip the queue's lock while nothing is waiting. Only a top-level limit has waiters.
     has_waiters: AtomicBool,
     queue: Mutex<Queue>,
 }
 
-/// Owners take turns, and the waiters of one owner are served in their order.
+/// The tasks waiting for capacity, grouped by owner (such as a user). Owners are served round-robin, and each owner's
+/// waiters in arrival order.
 #[derive(Debug, Default)]
 struct Queue {
     owners: VecDeque<Owner>,
     tickets: u64,
-    /// The shares of [`Limit::class_limit`].
+    /// The sub-limits created by [`Limit::class_limit`].
     classes: BTreeMap<usize, Weak<Inner>>,
 }
 
 #[derive(Debug)]
 struct Owner {
     sub_limit: Limit,
-    /// When its first waiter arrived. A waiter that gives up does not reset this, because a limit could then be stuck
-    /// without any long wait.
+    /// Since when this owner has continuously had waiters. The time is not reset when a waiter times out, because a
+    /// stuck limit would then never show a wait longer than that timeout.
     since: Instant,
-    /// It is never empty.
+    /// The owner's waiters. Never empty.
     waiters: BTreeMap<Ticket, Waiter>,
 }
 
-/// A place in an owner's queue. Work that resumes comes first, because it already holds a part of the limit.
+/// A waiter's position in the queue. Waiters that already hold part of the limit and need more are served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Ticket {
     is_new: bool,
@@ -64,22 +66,22 @@ struct Ticket {
 #[derive(Debug)]
 struct Waiter {
     amount: usize,
-    /// What its paused permit holds.
+    /// The amount of the limit that this waiter already holds while it waits for more.
     held: usize,
     since: Instant,
     grant: oneshot::Sender<Permit>,
 }
 
-/// The use of a whole limit at one moment.
+/// A snapshot of the usage of a top-level limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LimitStatus {
-    /// What the permits hold.
+    /// The total amount held by permits.
     pub used: usize,
-    /// What they may hold.
+    /// The maximum amount that permits may hold.
     pub size: usize,
-    /// The number of waiters.
     pub waiters: usize,
-    /// How long the oldest waiter has waited, including the time of those that gave up ahead of it.
+    /// How long the oldest waiter has waited for capacity. If earlier waiters of the same owner gave up, the time
+    /// counts from the first of them.
     pub longest_wait: Duration,
 }
 
@@ -92,13 +94,13 @@ impl PartialEq for Limit {
 impl Eq for Limit {}
 
 impl Limit {
-    /// Creates a limit of `size`.
+    /// Creates a top-level limit that allows `size` bytes or items to be in use at once.
     pub fn new(kind: LimitKind, size: usize) -> Self {
         Self::below(None, kind, size)
     }
 
-    /// Makes metrics and health report this limit while it exists. They find those of the node and its partitions
-    /// without this.
+    /// Includes this limit in metrics and health checks while it exists. Node-wide and per-partition limits are
+    /// included without this call.
     #[must_use]
     pub fn with_metrics(self) -> Self {
         let mut all = WITH_METRICS.lock();
@@ -111,14 +113,14 @@ impl Limit {
         WITH_METRICS.lock().iter().filter_map(Weak::upgrade).map(Self).collect()
     }
 
-    /// Creates a share for one owner. Its permits count here too.
+    /// Creates a nested limit for one owner, such as a user. Its permits also count against this limit.
     #[must_use]
     pub fn sub_limit(&self) -> Self {
         Self::below(Some(self.clone()), self.0.kind, self.0.size)
     }
 
-    /// The share for one of a few classes of work. Classes take turns as owners do, so that a backlog of one delays the
-    /// others only briefly.
+    /// Returns the sub-limit for one of a few classes of work. Classes are served round-robin like owners, so a backlog
+    /// in one class delays the others only briefly.
     #[must_use]
     pub fn class_limit(&self, class: usize) -> Self {
         let classes = &mut self.0.queue.lock().classes;
@@ -144,22 +146,21 @@ impl Limit {
         }))
     }
 
-    /// What it counts.
     pub fn kind(&self) -> LimitKind {
         self.0.kind
     }
 
-    /// The limit that this is a share of, or else this limit.
+    /// The top-level limit that encloses this sub-limit, or `self` if this is the top level.
     pub fn whole(&self) -> &Self {
         self.0.parent.as_ref().map_or(self, Self::whole)
     }
 
-    /// Identifies the owner of this share for as long as the share exists.
+    /// A key that identifies this sub-limit's owner for as long as the sub-limit exists.
     pub(crate) fn owner_key(&self) -> usize {
         Arc::as_ptr(&self.sub_limits().last().unwrap_or(self).0).addr()
     }
 
-    /// The most that it may hold now. A share shrinks when others take from the same limit.
+    /// The current maximum usage. A sub-limit shrinks when other owners use more of the enclosing limit.
     pub fn size(&self) -> usize {
         match self.0.parent.as_ref().filter(|_| self.0.kind.caps_owners()) {
             Some(parent) => user_limit(self.used(), parent.free()),
@@ -167,27 +168,27 @@ impl Limit {
         }
     }
 
-    /// What its permits hold.
+    /// The total amount held by this limit's permits.
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::SeqCst)
     }
 
-    /// What it would admit now.
+    /// The amount that could be admitted right now.
     pub fn free(&self) -> usize {
         self.size().saturating_sub(self.used())
     }
 
-    /// Whether anything waits for the whole limit.
+    /// Whether the top-level limit has waiters.
     pub fn has_waiters(&self) -> bool {
         self.whole().0.has_waiters.load(Ordering::SeqCst)
     }
 
-    /// Whether it has no clone, no share and no permit.
+    /// Whether no clone, sub-limit or permit refers to this limit.
     pub(crate) fn is_unused(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
 
-    /// The status of the whole limit.
+    /// The status of the top-level limit.
     pub fn status(&self, now: Instant) -> LimitStatus {
         let whole = self.whole();
         let queue = whole.0.queue.lock();
@@ -215,18 +216,19 @@ impl Limit {
         Ok(permit)
     }
 
-    /// Counts what exists already and cannot be refused. Until it is released, the limit admits that much less.
+    /// Counts `amount` even if it exceeds the limit, for resources that are already in use and cannot be rejected.
+    /// Until the permit is released, the limit admits that much less.
     pub fn overdraw(&self, amount: usize) -> Permit {
         self.levels().for_each(|level| _ = level.0.used.fetch_add(amount, Ordering::SeqCst));
         Permit { limit: self.clone(), amount }
     }
 
-    /// This limit, and those that it is a share of.
+    /// This limit and all limits that enclose it.
     fn levels(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |level| level.0.parent.as_ref())
     }
 
-    /// The levels without the whole limit.
+    /// Like `levels`, but without the top-level limit.
     fn sub_limits(&self) -> impl Iterator<Item = &Self> {
         self.levels().filter(|level| level.0.parent.is_some())
     }
@@ -235,8 +237,8 @@ impl Limit {
         self.0.paused.load(Ordering::SeqCst)
     }
 
-    /// Whether a waiter fits once only paused permits are left. Otherwise it depends on a slow client, and must not
-    /// block the queue.
+    /// Whether the waiter's amount fits alongside the memory held by partly received messages (paused permits). If not,
+    /// the waiter cannot proceed until a slow client finishes sending, so it must not block the waiters behind it.
     fn fits_beside_paused(&self, waiter: &Waiter) -> bool {
         self.levels().all(|level| {
             let size = if level.0.parent.is_some() { user_limit(0, level.0.size) } else { level.0.size };
@@ -248,7 +250,8 @@ impl Limit {
         Error::Overloaded { what: self.0.kind.describe(self.0.parent.is_some() && self.0.kind.caps_owners()) }
     }
 
-    /// Adds `amount` on all levels or on none. `size_of` gives the size of a level.
+    /// Reserves `amount` in this limit and in every enclosing limit, or in none if it does not fit. `size_of` returns
+    /// the size of each limit.
     fn take(&self, amount: usize, size_of: fn(&Self) -> usize) -> Result<(), Error> {
         let size = size_of(self);
         let fits = |used: usize| used.checked_add(amount).filter(|sum| *sum <= size);
@@ -273,7 +276,7 @@ impl Limit {
         }
     }
 
-    /// Changes the queue of a whole limit, and serves the waiters that fit afterwards.
+    /// Modifies the queue of a top-level limit, and then serves the waiters that fit.
     fn change_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = self.0.queue.lock();
         let result = change(&mut queue);
@@ -331,8 +334,8 @@ impl Queue {
         });
     }
 
-    /// Makes the permit of the next waiter, if it fits. An owner that has its share is passed over, with all its
-    /// classes. Otherwise nobody overtakes the next waiter, because a large one would never be served.
+    /// Creates a permit for the next waiter, if it fits. An owner whose sub-limit is full is skipped, with all its
+    /// classes. Apart from that, nothing overtakes the next waiter, because large requests would starve.
     fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
         let mut full = Vec::new();
         let (place, ticket, amount) = self.owners.iter().enumerate().find_map(|(place, owner)| {
@@ -360,7 +363,7 @@ impl Queue {
     }
 }
 
-/// Leaves the queue when a wait ends in any way.
+/// A guard that removes a waiter from the queue, however its wait ends.
 struct Place<'l> {
     sub_limit: &'l Limit,
     ticket: Ticket,
@@ -372,7 +375,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// A part of a limit. Dropping the permit releases it.
+/// An amount reserved from a limit. Dropping the permit releases it.
 #[derive(Debug)]
 #[must_use = "dropping a permit releases it"]
 pub struct Permit {
@@ -408,7 +411,7 @@ impl Permit {
         PausedPermit(self)
     }
 
-    /// What it holds, in the unit of its limit.
+    /// The amount reserved by this permit, in the unit of its limit.
     pub fn amount(&self) -> usize {
         self.amount
     }
@@ -420,12 +423,13 @@ impl Drop for Permit {
     }
 }
 
-/// The permit of work that needs more of the same limit before it can end. Waiters do not count on its release.
+/// A permit whose holder, such as a partly received request, needs more of the same limit before it can finish. Waiters
+/// therefore cannot expect it to be released soon.
 #[derive(Debug)]
 pub(super) struct PausedPermit(Permit);
 
 impl PausedPermit {
-    /// Waits for `more`, which must be all that the work still needs.
+    /// Waits until the permit can grow by `more`. To avoid deadlock, `more` must be all that the holder still needs.
     pub(super) async fn resume(self, more: usize, deadline: Instant) -> Result<Permit, Error> {
         let mut added = self.0.limit.wait(more, self.0.amount, deadline).await?;
         let mut permit = self.into_permit();
@@ -454,7 +458,7 @@ impl Drop for PausedPermit {
 #[derive(Debug, Default)]
 pub struct Permits {
     held: Vec<Permit>,
-    /// The permits of the work that this is a part of.
+    /// The permits of the enclosing work, if this is a subtask.
     outer: Option<Arc<Permits>>,
 }
 
@@ -465,7 +469,7 @@ impl From<Vec<Permit>> for Permits {
 }
 
 impl Permits {
-    /// The permits for a part of the work that has `outer`. They keep `outer` until the part has ended too.
+    /// Creates the permit set for a subtask. It keeps the `outer` permits alive until the subtask has finished too.
     pub fn within(outer: &Arc<Self>) -> Self {
         Self { held: Vec::new(), outer: Some(Arc::clone(outer)) }
     }
@@ -475,16 +479,16 @@ impl Permits {
         self.held.push(permit);
     }
 
-    /// Waits in the queue of `limit` for `amount`, or for the whole limit if that is less. With a deadline that has
-    /// passed, it succeeds only if the waiter is served at once.
+    /// Waits for a permit of `amount`, capped at the size of `limit`. If the deadline has already passed, this succeeds
+    /// only if the permit is available immediately.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] at the deadline. [`Error::Internal`] if the work holds this kind or a later one, also if
-    /// the limit is free, so that any test of the caller finds the mistake.
+    /// [`Error::Overloaded`] at the deadline. [`Error::Internal`] if the work already holds a permit of this kind or a
+    /// later kind. That is checked even when the limit is free, so that any test of the caller finds the mistake.
     pub async fn wait(&mut self, limit: &Limit, amount: usize, deadline: Instant) -> Result<(), Error> {
         let wanted = limit.0.kind;
         if let Some(held) = self.last_kind().filter(|held| *held >= wanted) {
-            return Err(Error::Internal(format!("work that holds {held:?} must not wait for {wanted:?}")));
+            return Err(Error::Internal(format!("deadlock risk: work holding {held:?} must not wait for {wanted:?}")));
         }
         self.held.push(limit.wait(amount, 0, deadline).await?);
         Ok(())

@@ -1,10 +1,11 @@
-//! The one mechanism that limits memory, files and threads: a [`Limit`] of some [`LimitKind`], and its [`Permit`]s.
+//! Admission control for memory, files and threads. Each resource has a [`Limit`] of some [`LimitKind`], and work
+//! reserves capacity from it as [`Permit`]s.
 //!
-//! Waits cannot form a cycle, because of three rules:
+//! Three rules prevent deadlock:
 //!
 //! 1. [`Limit::admit`] never waits, so it can be called with any permits.
 //! 2. [`Permits::wait`] has a deadline, and refuses a kind that does not come after all kinds that the work holds. The
-//!    only other wait is that of an [`Incoming`] message, which holds nothing else.
+//!    only other wait is for an [`Incoming`] message, which holds nothing else.
 //! 3. Whoever releases a permit passes it on to the waiters, so a waiter that is not polled delays no other one.
 //!
 //! `docs/INTERNALS.md` lists who holds each kind, and across which waits.

@@ -1,4 +1,4 @@
-//! The limits that all callers of a node share, and each user's share of them.
+//! The node-wide resource limits, and the per-user limits within them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use tidegate_types::Limits;
 use super::kind::LimitKind;
 use super::limit::Limit;
 
-/// Unused shares are removed when there are at least this many.
+/// Unused per-user limits are cleaned up only when at least this many users are tracked.
 const OWNERS_KEPT_MIN: usize = 1_024;
-/// An owner gets 100 producer ids in a second, after 10,000 at once. A cluster has 2^33, and none comes back.
+/// Limits each user to 100 new producer ids per second, after a burst of 10,000, because a cluster has only 2^33 ids
+/// and never reuses them.
 const PRODUCER_ID_INTERVAL: Duration = Duration::from_millis(10);
 const PRODUCER_ID_BURST: Duration = PRODUCER_ID_INTERVAL.saturating_mul(10_000);
 
-/// The size of a node's limit. It is 0 for the kinds of which each listener, peer or partition has its own limit.
+/// The size of a node-wide limit. Returns 0 for kinds that are limited per listener, peer or partition instead.
 fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
     use LimitKind::*;
     match kind {
@@ -56,11 +57,12 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
     }
 }
 
-/// One owner's share of each limit.
+/// One user's resource limits, each nested in the corresponding node-wide limit.
 #[derive(Debug)]
 pub(crate) struct UserLimits {
     limits: Vec<Limit>,
-    /// The monotonic time at which the rate would have allowed all producer ids that the owner has got.
+    /// The state of this user's rate limit on new producer ids. Each id moves this monotonic time 10 ms forward, and
+    /// requests are rejected while it is more than the allowed burst ahead of the current time.
     producer_ids_until: Mutex<Duration>,
 }
 
@@ -74,10 +76,10 @@ impl UserLimits {
         &self.limits[kind as usize]
     }
 
-    /// Counts a new producer id at the monotonic time `now`.
+    /// Counts a new producer id against the user's rate limit at the monotonic time `now`.
     ///
     /// # Errors
-    /// The time until the owner gets another one.
+    /// The time to wait before the user can get another id.
     pub(crate) fn count_producer_id(&self, now: Duration) -> Result<(), Duration> {
         let mut until = self.producer_ids_until.lock();
         let next = now.max(*until) + PRODUCER_ID_INTERVAL;
@@ -89,7 +91,8 @@ impl UserLimits {
         Ok(())
     }
 
-    /// Whether new shares would be the same.
+    /// Whether this user's limits can be dropped and recreated later: nothing else refers to them, and the user's rate
+    /// limit on producer ids has fully recovered.
     fn is_unused(self: &Arc<Self>, now: Duration) -> bool {
         Arc::strong_count(self) == 1
             && self.limits.iter().all(Limit::is_unused)
@@ -97,10 +100,10 @@ impl UserLimits {
     }
 }
 
-/// The limits of a node.
+/// A node's limits on memory, files and threads, and the per-user limits within them.
 #[derive(Debug)]
 pub(crate) struct NodeLimits {
-    /// What trusted callers use.
+    /// The resource limits for clients that need no credential and skip permission checks.
     trusted: Arc<UserLimits>,
     owners: Mutex<Owners>,
 }
@@ -108,7 +111,7 @@ pub(crate) struct NodeLimits {
 #[derive(Debug, Default)]
 struct Owners {
     user_limits: HashMap<Principal, Arc<UserLimits>>,
-    /// Their number after the last removal of unused ones.
+    /// The number of users that were still tracked after the last cleanup of unused per-user limits.
     kept: usize,
 }
 
@@ -122,7 +125,7 @@ impl NodeLimits {
         Self { trusted, owners: Mutex::default() }
     }
 
-    /// The whole limit of a kind.
+    /// The node-wide limit of a kind.
     pub(crate) fn of(&self, kind: LimitKind) -> &Limit {
         self.trusted.of(kind).whole()
     }
@@ -132,7 +135,8 @@ impl NodeLimits {
         self.trusted.limits.iter().map(Limit::whole).filter(|limit| limit.size() > 0)
     }
 
-    /// The shares of an owner at the monotonic time `now`; without an owner, those of trusted callers.
+    /// Returns a user's resource limits or, if `owner` is `None`, the limits for clients that skip permission checks.
+    /// `now` is the monotonic time.
     pub(crate) fn user_limits(&self, owner: Option<&Principal>, now: Duration) -> Arc<UserLimits> {
         let Some(owner) = owner else { return Arc::clone(&self.trusted) };
         let mut owners = self.owners.lock();
@@ -149,7 +153,7 @@ impl NodeLimits {
         new
     }
 
-    /// All owners that hold something, and some that do not.
+    /// The limits of all users that currently hold resources. Idle users may be included too.
     pub(crate) fn owners(&self) -> HashMap<Principal, Arc<UserLimits>> {
         self.owners.lock().user_limits.clone()
     }
@@ -163,7 +167,8 @@ mod tests {
         limits.user_limits(Principal::user(&user.to_string()).as_ref(), Duration::ZERO)
     }
 
-    /// Each owner leaves a quarter of what it finds. A trusted caller leaves only room for the node's reads.
+    /// Each owner must leave a quarter of the remaining capacity free. A trusted caller leaves room only for the node's
+    /// own reads.
     #[test]
     fn owners_leave_room() {
         let limits = NodeLimits::new(&Limits::default(), 1);

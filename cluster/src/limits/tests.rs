@@ -1,3 +1,5 @@
+//! Tests limits: fairness between waiters, sub-limits, and the reserve for partly received messages.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The trait [`ControllerHandle`]: what a broker asks of the tasks that keep its node in a cluster. The crate
-//! `tidegate-controller` implements it.
+//! The [`ControllerHandle`] trait is the broker's interface to the controller tasks, which maintain the node's cluster
+//! membership. The `tidegate-controller` crate implements it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,40 +16,43 @@ use super::node_lease::NodeLease;
 use super::reports::{NodeReport, Reports};
 use crate::peer::message::{NodeIdentity, PeerError, PeerRequest};
 
-/// The controller's tasks on this node. A node without a peer listener has none.
+/// The broker's interface to this node's cluster membership tasks. A node without a peer listener has none.
 pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// This node, with the id of its metadata store.
     fn identity(&self) -> NodeIdentity;
 
-    /// Whether the voters allow this node to serve clients.
+    /// This node's lease: its time-limited permission from the quorum's voters to serve clients.
     fn node_lease(&self) -> &Arc<NodeLease>;
 
     /// Responds to another node's request about the metadata or the members.
     fn answer(self: Arc<Self>, request: &PeerRequest) -> BoxFuture<'_, Result<Bytes, PeerError>>;
 
-    /// Renews the stamps from now on, while this node is a voter. Its process must be registered, because that proves
-    /// that its store is not an old copy.
+    /// Starts periodically raising the store generation, a counter on disk that exposes a voter whose metadata store
+    /// was restored from an older copy. Call this only after the node has registered, which proves that its store is
+    /// current. Raising the counter earlier could hide an older copy.
     fn start_store_generations(self: Arc<Self>);
 
-    /// Waits briefly until all online nodes have the metadata of `version`. Returns whether they have.
+    /// Waits up to 500 ms until all online nodes have metadata `version`. Returns whether they have it.
     fn spread(&self, version: u64) -> BoxFuture<'_, bool>;
 
-    /// Asks the active controller how far the members have copied the metadata.
+    /// Asks the active controller how far each node has replicated the metadata log.
     fn progress(&self) -> BoxFuture<'_, Result<QuorumProgress, QuorumError>>;
 
-    /// Asks the active controller to change the members. Returns the node that was changed.
+    /// Asks the active controller to add, remove or replace a node. Returns that node's id.
     ///
     /// # Errors
-    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or an error from the metadata quorum.
     fn change_members(self: Arc<Self>, change: &MemberChange) -> BoxFuture<'_, Result<NodeId, Error>>;
 
-    /// Sets the report that the next heartbeats carry. The first one, and one with other faults, is sent at once.
+    /// Sets the health report that this node's heartbeats carry to the controller. The first report, and any report
+    /// whose faults have changed, is sent immediately.
     fn set_report(&self, report: NodeReport);
 
-    /// The reports that the nodes have sent within the session timeout.
+    /// The health reports that the nodes have sent to the controller within the broker session timeout.
     fn reports(&self) -> Reports;
 
-    /// Why the active controller has not responded to a heartbeat within the session timeout; `None` if it has.
+    /// Why the active controller has not responded to this node's heartbeats within the broker session timeout; `None`
+    /// if it has.
     fn why_unanswered(&self) -> Option<String>;
 
     /// Why this node's metadata differs from the other nodes'; `None` if it does not.
@@ -58,29 +61,25 @@ pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// The members that do not respond to this node, although they were online.
     fn unreachable(&self) -> BTreeSet<NodeId>;
 
-    /// The online nodes that have not responded to this node for almost the session timeout.
+    /// The online nodes that have not responded to this node for 90% of the broker session timeout.
     fn silent(&self) -> BTreeSet<NodeId>;
 }
 
-/// An operator's change of the members.
+/// A membership change requested by an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberChange {
-    /// Adds the node that waits at a peer address.
+    /// Adds a new node that is running at this peer address and waiting to join the cluster.
     Add {
-        /// `host:port`.
+        /// The `host:port` of the new node's peer listener.
         peer_address: String,
     },
-    /// Removes a node without replicas. If it votes, a learner takes its place.
-    Remove {
-        /// The node.
-        node_id: NodeId,
-    },
+    /// Removes a node that hosts no replicas. If the node is a voter, a learner takes its place.
+    Remove { node_id: NodeId },
     /// Accepts a new metadata store for a node whose store is lost. The node votes again when it has the metadata.
     Replace {
-        /// The node.
         node_id: NodeId,
-        /// Its peer address, if it has changed.
+        /// The node's new peer address, if it has changed.
         peer_address: Option<String>,
     },
 }

@@ -1,9 +1,10 @@
-//! Whether this node may answer clients. It may while a majority of the voters has recently confirmed that its metadata
-//! is not old, and that metadata does not fence it (`docs/decisions/node_lease.md`).
+//! The node lease determines whether this node may serve clients. The lease is valid while a majority of the voters has
+//! recently verified that the node's metadata is current, and that metadata does not fence the node
+//! (`docs/decisions/node-leases.md`).
 //!
 //! ```text
-//!   confirmed ── the confirmation runs out ──> in doubt: requests wait
-//!             ── no new one comes ──> lost: requests fail, streams end
+//!   valid ── not renewed in time ──> grace period: requests wait
+//!         ── still not renewed ──> expired: requests fail, streams end
 //! ```
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,15 +14,15 @@ use tidegate_model::error::Error;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// How long a node is in doubt before it has lost its standing.
+/// How long requests wait for a late renewal before the lease counts as expired.
 pub const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// How long a confirmation holds.
+/// When a node lease runs out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeaseExpiry {
     Expired,
     At(Instant),
-    /// The node is the only voter.
+    /// The lease never runs out, because the node is the only voter.
     Never,
 }
 
@@ -31,13 +32,13 @@ impl LeaseExpiry {
     }
 }
 
-/// The standing of this node.
+/// This node's time-limited permission to serve clients.
 #[derive(Debug)]
 pub struct NodeLease {
     origin: Instant,
-    /// The end of the lease, in microseconds after `origin`. Each request reads it.
+    /// The end of the lease, in microseconds after `origin`. It is atomic because every request reads it.
     until: AtomicU64,
-    /// It also wakes its receivers when a doubt ends.
+    /// Whether the lease has expired. Receivers are also woken by a late renewal, for which requests may be waiting.
     is_expired: watch::Sender<bool>,
 }
 
@@ -48,7 +49,7 @@ impl Default for NodeLease {
 }
 
 impl NodeLease {
-    /// The standing of a node that needs no confirmation, until [`NodeLease::set`] says otherwise.
+    /// Creates a lease that needs no renewal until [`NodeLease::set`] gives it an expiry.
     pub fn new() -> Self {
         Self { origin: Instant::now(), until: AtomicU64::new(u64::MAX), is_expired: watch::Sender::new(false) }
     }
@@ -71,10 +72,10 @@ impl NodeLease {
         self.micros(now) < self.until.load(Ordering::Acquire)
     }
 
-    /// Waits while the node is in doubt.
+    /// Checks that the lease is valid. During the grace period, waits for a renewal.
     ///
     /// # Errors
-    /// [`Error::NodeLeaseExpired`] if it has lost its standing.
+    /// [`Error::NodeLeaseExpired`] if the lease has expired.
     pub(crate) async fn check(&self) -> Result<(), Error> {
         let is_valid = || self.is_valid_at(Instant::now());
         if is_valid() {
@@ -82,7 +83,7 @@ impl NodeLease {
         }
 
         let mut changes = self.is_expired.subscribe();
-        // The timeout is for a node that is stopping, and decides nothing any more.
+        // The timeout covers a stopping node, which no longer updates the lease.
         let _ = Box::pin(timeout(2 * GRACE_PERIOD, changes.wait_for(|is_expired| *is_expired || is_valid()))).await;
         if is_valid() { Ok(()) } else { Err(Error::NodeLeaseExpired) }
     }
@@ -93,7 +94,7 @@ impl NodeLease {
 
     /// Waits until [`NodeLease::is_expired`] has this value.
     pub(crate) async fn until_expired_is(&self, wanted: bool) {
-        // An error is impossible: the sender belongs to `self`.
+        // This cannot fail, because the sender is owned by `self`.
         let _ = self.is_expired.subscribe().wait_for(|is_expired| *is_expired == wanted).await;
     }
 
@@ -110,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    /// A request that arrives after a pause of the node waits for the verdict.
+    /// A request that arrives after the node was paused waits until the lease is renewed or expires.
     #[tokio::test]
     async fn requests_wait_during_the_grace_period() {
         for (lease, is_expired) in

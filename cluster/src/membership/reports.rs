@@ -1,5 +1,5 @@
-//! What each node reports of itself with its heartbeat. The controller answers with the reports of all nodes, so each
-//! node knows the health of the cluster. This module has no clock and does no I/O.
+//! The health reports that nodes send with their heartbeats. The controller responds with the reports of all nodes, so
+//! every node knows the health of the cluster. This module uses no clock and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,29 +8,29 @@ use tidegate_types::NodeId;
 
 use crate::faults::Fault;
 
-/// The report of one node. Fields are never renamed.
+/// The health report that a node sends with its heartbeats. Field names are part of the wire format and never change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    /// Its worst faults.
+    /// The node's most severe faults.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
-    /// The number of its other faults.
+    /// The number of faults that did not fit into `faults`.
     pub(crate) unlisted_faults: usize,
-    /// The free and the total space of its disk.
+    /// The free and the total space on the node's disk.
     pub(crate) free_bytes: Option<u64>,
     pub(crate) total_bytes: Option<u64>,
-    /// The most partitions that it can open.
+    /// The maximum number of partitions that the node can open.
     pub(crate) partitions_max: Option<usize>,
-    /// The nodes that do not answer its calls, although they were online.
+    /// The peers that do not respond to this node, although they were online.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) unreachable: BTreeSet<NodeId>,
 }
 
-/// The reports of the nodes whose heartbeats reach the controller.
+/// The health reports of the nodes whose heartbeats reach the controller.
 pub type Reports = BTreeMap<NodeId, NodeReport>;
 
-/// The online nodes that cannot call `node`, or that it cannot call, although both reach the controller.
+/// The online nodes that cannot reach `node`, or that `node` cannot reach, although both reach the controller.
 pub(crate) fn cut_from(reports: &Reports, node: NodeId, is_online: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
     let Some(own) = reports.get(&node) else { return BTreeSet::new() };
     let is_cut =
@@ -42,8 +42,8 @@ pub(crate) fn cut_from(reports: &Reports, node: NodeId, is_online: impl Fn(NodeI
         .collect()
 }
 
-/// The node that leaves the service because of cut links: the online one with the most, and then with the highest id.
-/// The controller stays.
+/// Chooses the node to fence when peers cannot reach each other: the online node with the most broken links, with ties
+/// going to the highest id. The controller is never chosen.
 pub fn worst_linked(reports: &Reports, controller: NodeId, is_online: impl Fn(NodeId) -> bool) -> Option<NodeId> {
     let candidates = reports.keys().copied().filter(|node| *node != controller && is_online(*node));
     let counted = candidates.map(|node| (cut_from(reports, node, &is_online).len(), node));

@@ -1,6 +1,7 @@
-//! The last hour of rates of the cluster, its topics and its groups, in memory.
+//! Keeps the last hour of throughput samples for the cluster, its topics and its consumer groups in memory.
 //!
-//! Each node computes the rates of its own traffic, and adds up those of all nodes. So all nodes have the same figures.
+//! Each node measures its own traffic and adds the measurements of the other nodes, so all nodes report the same
+//! statistics.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,14 +11,15 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::time::Moment;
 use tidegate_types::{GroupId, NodeId, Offset, Timestamp, TopicId};
 
-/// The time between two samples.
+/// The time between two throughput samples.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const SAMPLES_MAX: usize = 720;
-/// Current rates are the mean of so many samples.
+/// The number of recent samples that are averaged to get the current rates.
 const RECENT: usize = 6;
-/// Older samples keep only so many topics, groups, and pairs of both. That bounds the history to about 80 MiB.
+/// The maximum number of topics, of groups, and of topic-group pairs in an older throughput sample. Only the entries
+/// with the largest values are kept, which limits the history to about 80 MiB.
 const ENTRIES_MAX: usize = 1_000;
-/// The highest rate that counts. A sum of higher ones from other nodes could be infinite.
+/// Rates are capped at this value, so that adding other nodes' rates cannot overflow to infinity.
 const RATE_MAX: f32 = 1e15;
 
 /// Records and stored bytes per second, written and read.
@@ -30,18 +32,18 @@ pub struct Rates {
     pub bytes_out: f32,
 }
 
-/// How fast a group moves.
+/// A consumer group's lag, and the rates at which its records are consumed and produced.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct GroupPace {
-    /// The records that the group has not read.
+    /// The number of records that the consumer group has not read yet.
     pub lag: u64,
-    /// Offsets per second by which its commits advance.
+    /// How fast the group's committed offsets advance, in offsets per second.
     pub read: f32,
-    /// Offsets per second by which its partitions grow.
+    /// How fast the group's partitions grow, in offsets per second.
     pub written: f32,
 }
 
-/// The sums over the partitions of a group.
+/// A group's offsets and lag, summed over its partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct GroupReading {
     pub(crate) partitions: usize,
@@ -51,7 +53,7 @@ pub(crate) struct GroupReading {
 }
 
 impl GroupReading {
-    /// Adds a partition in which the group continues at `next`.
+    /// Adds one partition's offsets and lag to the group's totals. `next` is the group's next offset to read.
     pub(crate) fn add(&mut self, next: Offset, records_end: Offset, unread: u64) {
         self.partitions += 1;
         self.committed += u128::from(next.get());
@@ -60,40 +62,40 @@ impl GroupReading {
     }
 }
 
-/// The groups that have offsets in a topic.
+/// A summary of the consumer groups that have committed offsets in a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TopicReaders {
-    /// Their number.
+    /// The number of groups that have offsets in the topic.
     pub groups: usize,
-    /// The lag of the one that is furthest behind in the topic, in records.
+    /// The largest lag of any group in the topic, in records.
     pub lag: u64,
 }
 
-/// For each topic, the sums of each group that has offsets in it.
+/// For each topic, the total offsets and lag of each consumer group that has committed offsets in it.
 pub(crate) type Readers = BTreeMap<TopicId, BTreeMap<GroupId, GroupReading>>;
 
-/// The part of a group that a caller may know of.
+/// A group, restricted to the topics that the caller is permitted to see.
 #[derive(Debug)]
 pub(crate) struct GroupView {
     pub(crate) group: GroupId,
-    /// `None` for all topics, also those that the group had earlier.
+    /// The visible topics. `None` means all topics, including those that the group no longer reads.
     pub(crate) topics: Option<Vec<TopicId>>,
 }
 
-/// The traffic of one node between its last two readings. Fields are never renamed.
+/// One node's throughput between its last two measurements. Field names are part of the wire format and never change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeTraffic {
-    /// Idle topics are left out.
+    /// The throughput of each topic. Idle topics are omitted.
     topics: Vec<(TopicId, Rates)>,
-    /// Bytes of its segments.
+    /// The total size of the node's segments.
     size_bytes: u64,
 }
 
-/// The counters of this node at one time.
+/// A snapshot of this node's traffic counters. Throughput is computed from two consecutive snapshots.
 #[derive(Debug)]
 pub(crate) struct Counters {
     pub(crate) at: Moment,
-    /// The totals since the node's start, in the order of the fields of [`Rates`].
+    /// Each topic's records and bytes written and read since the node started, in the field order of [`Rates`].
     pub(crate) topics: BTreeMap<TopicId, [u64; 4]>,
     pub(crate) size_bytes: u64,
 }
@@ -112,23 +114,23 @@ impl Counters {
     }
 }
 
-/// What all nodes and coordinators have reported at one time.
+/// One cluster-wide measurement: the nodes' throughput and the consumer groups' offsets.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) at: Moment,
-    /// The nodes that have answered.
+    /// The traffic of each node that responded.
     pub(crate) nodes: BTreeMap<NodeId, NodeTraffic>,
     pub(crate) groups: BTreeMap<GroupId, GroupReading>,
-    /// Whether every coordinator has answered.
+    /// Whether every group coordinator responded.
     pub(crate) has_all_groups: bool,
     pub(crate) readers: Arc<Readers>,
 }
 
-/// Values by key, sorted. Zeros are left out.
+/// A compact map, stored as a vector sorted by key, that omits zero values.
 #[derive(Debug)]
 struct Sparse<K, V> {
     entries: Vec<(K, V)>,
-    /// If false, a missing value is unknown.
+    /// If true, a missing key means zero. If false, its value is unknown.
     is_complete: bool,
 }
 
@@ -159,12 +161,12 @@ struct Sample {
     total: Rates,
     topics: Sparse<TopicId, Rates>,
     groups: Sparse<GroupId, GroupPace>,
-    /// The pace of each group in each of its topics.
+    /// The lag and rates of each group in each of its topics.
     readers: Sparse<(TopicId, GroupId), GroupPace>,
 }
 
 impl Sample {
-    /// `None` if it is unknown.
+    /// The group's lag and rates in this sample; `None` if they are unknown.
     fn pace(&self, view: &GroupView) -> Option<GroupPace> {
         let Some(topics) = &view.topics else { return self.groups.get(&view.group) };
         topics.iter().try_fold(GroupPace::default(), |sum, topic| {
@@ -178,7 +180,7 @@ impl Sample {
     }
 }
 
-/// The samples, oldest first.
+/// The last hour of throughput and consumer lag samples, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct RateHistory {
     samples: VecDeque<Sample>,
@@ -198,7 +200,7 @@ impl Rates {
 }
 
 impl RateHistory {
-    /// Adds the sample between the previous reading and this one.
+    /// Adds a sample with the rates between the previous measurement and `now`.
     pub(crate) fn add(&mut self, now: Reading) {
         if let Some(before) = self.last.as_ref().filter(|before| before.at.monotonic < now.at.monotonic) {
             self.samples.push_back(sample(before, &now));
@@ -229,12 +231,12 @@ impl RateHistory {
         rates.fold(Rates::default(), |sum, rates| sum.plus(rates, weight))
     }
 
-    /// The pace of a group. Samples in which it is unknown are left out.
+    /// The history of a group's lag and rates. Samples in which they are unknown are omitted.
     pub(crate) fn paces(&self, group: &GroupView) -> Vec<(Timestamp, GroupPace)> {
         self.samples.iter().filter_map(|it| Some((it.at, it.pace(group)?))).collect()
     }
 
-    /// The mean pace of a group in the last 30 s, with its lag of now.
+    /// A group's mean rates over the last 30 s, with its current lag.
     pub(crate) fn current_pace(&self, group: &GroupView, lag: u64) -> GroupPace {
         let recent: Vec<_> = self.samples.iter().rev().take(RECENT).filter_map(|it| it.pace(group)).collect();
         let mean = |rate: fn(&GroupPace) -> f32| {
@@ -243,19 +245,19 @@ impl RateHistory {
         GroupPace { lag, read: mean(|pace| pace.read), written: mean(|pace| pace.written) }
     }
 
-    /// For how long a group has had a lag without a commit, as far as the samples go back.
+    /// How long a group has been lagging without committing, limited to the length of the history.
     pub(crate) fn stalled(&self, group: &GroupView) -> Duration {
         let is_stalled = |sample: &&Sample| sample.pace(group).is_some_and(|pace| pace.lag > 0 && pace.read <= 0.0);
         // The lag has begun somewhere in the oldest of these samples.
         SAMPLE_INTERVAL * u32::try_from(self.samples.iter().rev().take_while(is_stalled).skip(1).count()).unwrap_or(0)
     }
 
-    /// Bytes of the segments of a node at the last reading.
+    /// The total size of a node's log segments at the last measurement, in bytes.
     pub(crate) fn size_bytes(&self, node: NodeId) -> Option<u64> {
         Some(self.last.as_ref()?.nodes.get(&node)?.size_bytes)
     }
 
-    /// The groups of each topic at the last reading.
+    /// The consumer groups of each topic, with their offsets and lag at the last measurement.
     pub(crate) fn readers(&self) -> Arc<Readers> {
         self.last.as_ref().map(|last| Arc::clone(&last.readers)).unwrap_or_default()
     }
@@ -350,7 +352,7 @@ mod tests {
         assert!((history.current_rates(Some(topic(3))).records_in - 3.0).abs() < 1e-3);
     }
 
-    /// A reset and a new partition do not count as reading. A coordinator that does not answer leaves a gap.
+    /// A reset and a new partition do not count as reading. A coordinator that does not respond leaves a gap.
     #[test]
     fn only_commits_count_as_reading() {
         let mut history = RateHistory::default();

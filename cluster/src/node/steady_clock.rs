@@ -1,8 +1,8 @@
-//! The clock of a node, which protects expiries against a wrong system clock.
+//! The node's clock, which keeps a wrong system clock from expiring data early.
 //!
-//! After a jump of the system's clock, the true time may be the old or the new one, so the node keeps both as bounds
-//! for a while. In a cluster, the bounds are the medians of those of all members. `docs/decisions/clocks.md` has the
-//! reasons.
+//! After the system clock jumps, either the old or the new time may be correct, so for a while the node keeps both as
+//! lower and upper bounds on the true time. In a cluster, the node uses the medians of all members' bounds.
+//! `docs/decisions/retention-and-clocks.md` explains the design.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,46 +12,51 @@ use parking_lot::RwLock;
 use tidegate_types::time::TimeBounds;
 use tidegate_types::{Clock, Moment, NodeId, Timestamp};
 
-/// A smaller difference between two clocks is ignored.
+/// Two clocks that differ by less than this many ms are treated as agreeing.
 const TOLERANCE_MS: u64 = 1_000;
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
-/// A jump is accepted when it has lasted for as long as it is large, or for this time.
+/// A clock jump is accepted once it has persisted for its own size (ten minutes for a ten-minute jump), or for this
+/// long, whichever is shorter.
 const PROBATION_MAX: Duration = Duration::from_hours(1);
-/// How long the last report of a member counts.
+/// How long the time last reported by another node is still used to estimate the true time.
 const REPORT_LIFETIME: Duration = Duration::from_hours(24);
-/// For so long, a step forward does not count in the age of anything.
+/// For this long after the clock jumps forward, the jump is subtracted when the age of data is computed, so that the
+/// data does not expire early.
 const STEP_MEMORY: Duration = Duration::from_hours(30 * 24);
-/// For so long after the start, nothing is old, so that NTP can correct the clock.
+/// Nothing expires by age for this long after startup, so that NTP has time to correct the clock.
 const START_GRACE: Duration = Duration::from_mins(10);
 
-/// Bounds of the true time, in ms after the monotonic clock.
+/// Bounds on the true time, as offsets in ms from the monotonic clock.
 #[derive(Debug, Clone, Copy)]
-struct Offsets {
+struct ClockBounds {
     earliest: i64,
     latest: i64,
 }
 
-/// Wraps the system's clock.
+/// A wrapper around the system clock that detects jumps and compares the time with other members.
 #[derive(Debug)]
 pub struct SteadyClock {
     system: Arc<dyn Clock>,
     state: RwLock<State>,
 }
 
-/// All points in time are those of the monotonic clock.
+/// The clock's mutable state. All instants in it refer to the monotonic clock.
 #[derive(Debug)]
 struct State {
     updated_at: Duration,
-    /// The last offset of the system's clock, and since when it has had that.
+    /// The system clock's latest offset from the monotonic clock, and the time since which it has had that offset.
     system: i64,
     system_since: Duration,
-    /// Its offset before the jump that is on probation.
+    /// The last trusted offset of the system clock from the monotonic clock. After a clock jump, it keeps its old value
+    /// until the jump has lasted long enough to be believed.
     accepted: i64,
-    reports: BTreeMap<NodeId, (Offsets, Duration)>,
-    agreed: Offsets,
-    /// The lower median of the upper bounds. Of two members, it is that of the earlier clock.
+    reports: BTreeMap<NodeId, (ClockBounds, Duration)>,
+    agreed: ClockBounds,
+    /// The latest time that partition logs accept as the current time, as an offset in ms from the monotonic clock. It
+    /// is the median of all nodes' upper bounds on the time. With an even number of nodes, the earlier of the two
+    /// middle values is used.
     latest_for_logs: i64,
-    /// The sum of the recent steps of `agreed.earliest`, if it is positive.
+    /// How far the cluster's agreed time has recently jumped forward, in ms. It is subtracted when ages are computed.
     stepped_ms: i64,
     stepped_at: Duration,
 }
@@ -60,8 +65,8 @@ fn differ(one: i64, other: i64) -> bool {
     one.abs_diff(other) > TOLERANCE_MS
 }
 
-impl Offsets {
-    /// The system's time, or the nearest bound.
+impl ClockBounds {
+    /// The system time, clamped to these bounds.
     fn limit(self, now: Moment) -> Timestamp {
         let bounds = self.at(now);
         now.wall.min(bounds.latest).max(bounds.earliest)
@@ -78,15 +83,15 @@ impl Offsets {
 }
 
 impl State {
-    fn own(&self) -> Offsets {
-        Offsets { earliest: self.accepted.min(self.system), latest: self.accepted.max(self.system) }
+    fn own(&self) -> ClockBounds {
+        ClockBounds { earliest: self.accepted.min(self.system), latest: self.accepted.max(self.system) }
     }
 
     fn update(&mut self, now: Moment) {
         let system = now.clock_difference_ms();
         if differ(system, self.system) {
             let seconds = system.saturating_sub(self.system) / 1_000;
-            tracing::warn!(seconds, "the system's clock has jumped; expiries do not follow it at once");
+            tracing::warn!(seconds, "the system clock has jumped; expiry will use the new time only after a delay");
             self.system_since = now.monotonic;
         }
         self.system = system;
@@ -111,7 +116,7 @@ impl State {
         } else if now.monotonic >= self.stepped_at + STEP_MEMORY {
             self.stepped_ms = 0;
         }
-        self.agreed = Offsets { earliest, latest };
+        self.agreed = ClockBounds { earliest, latest };
 
         let error_ms = system.abs_diff(earliest).max(system.abs_diff(latest));
         metrics::gauge!("tidegate_clock_skew_seconds").set(Duration::from_millis(error_ms));
@@ -119,7 +124,7 @@ impl State {
 }
 
 impl SteadyClock {
-    /// Starts with the time of `system`.
+    /// Creates a clock that wraps `system` and initially trusts its time.
     pub fn new(system: Arc<dyn Clock>) -> Self {
         let now = system.moment();
         let offset = now.clock_difference_ms();
@@ -129,7 +134,7 @@ impl SteadyClock {
             system_since: now.monotonic,
             accepted: offset,
             reports: BTreeMap::new(),
-            agreed: Offsets { earliest: offset, latest: offset },
+            agreed: ClockBounds { earliest: offset, latest: offset },
             latest_for_logs: offset,
             stepped_ms: 0,
             stepped_at: now.monotonic,
@@ -137,20 +142,20 @@ impl SteadyClock {
         Self { system, state: RwLock::new(state) }
     }
 
-    /// What this node reports to the other members. It does not depend on their reports.
+    /// The earliest and latest possible current time according to this node alone, which it reports to the other nodes.
     pub fn own_bounds(&self) -> TimeBounds {
         self.read(|state, now| state.own().at(now))
     }
 
-    /// Takes the [`SteadyClock::own_bounds`] of a member. A slow response is inexact, and does not replace an earlier
-    /// one.
+    /// Records another node's estimate of the time ([`SteadyClock::own_bounds`]). A response that took more than 500 ms
+    /// is imprecise, and is used only if there is no earlier report from that node.
     pub fn note_report(&self, node: NodeId, bounds: TimeBounds, round_trip: Duration) {
         let mut state = self.state.write();
         if round_trip <= Duration::from_millis(TOLERANCE_MS / 2) || !state.reports.contains_key(&node) {
             let now = self.system.moment();
             let offset = |wall| Moment { wall, ..now }.clock_difference_ms();
             let offsets =
-                Offsets { earliest: offset(bounds.earliest), latest: offset(bounds.latest.after(round_trip)) };
+                ClockBounds { earliest: offset(bounds.earliest), latest: offset(bounds.latest.after(round_trip)) };
             state.reports.insert(node, (offsets, now.monotonic));
             state.update(now);
         }
@@ -172,7 +177,8 @@ impl SteadyClock {
 }
 
 impl Clock for SteadyClock {
-    /// The system's time, unless most members have another one.
+    /// The system time, clamped to the earliest and latest time that the cluster's nodes agree on. A wrong clock on
+    /// this node is therefore overruled by the majority.
     fn wall(&self) -> Timestamp {
         self.read(|state, now| state.agreed.limit(now))
     }
@@ -181,10 +187,11 @@ impl Clock for SteadyClock {
         self.system.monotonic()
     }
 
-    /// Logs have to see a jump at once, because they correct and save the arrival times of their records.
+    /// The current time for partition logs. It reflects a clock jump immediately, because logs correct and save the
+    /// arrival times of their records.
     fn moment(&self) -> Moment {
         self.read(|state, now| Moment {
-            wall: Offsets { latest: state.latest_for_logs, ..state.agreed }.limit(now),
+            wall: ClockBounds { latest: state.latest_for_logs, ..state.agreed }.limit(now),
             ..now
         })
     }

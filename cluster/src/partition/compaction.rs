@@ -1,5 +1,5 @@
-//! Compacting a partition: a thread of its own reads the log and writes new segments. The log task installs them,
-//! because only it may change the list of segments.
+//! Compacts one partition. A dedicated thread reads the log and writes the new segments. The log task then installs
+//! them, because only the log task may change the list of segments.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,15 +22,15 @@ pub(crate) struct CompactionFailure {
 }
 
 impl Partition {
-    /// Set when a compaction has to end soon, because the partition is being closed: the `stop` of a [`CompactionRun`].
+    /// The `stop` flag for a [`CompactionRun`]. It is set when the partition is closing.
     pub(crate) fn stop_compaction(&self) -> Arc<AtomicBool> {
         Arc::clone(self.tasks.stop_compaction())
     }
 
-    /// Compacts the log. Once polled, the compaction runs to its end, or until the partition is closed.
+    /// Compacts the log. Once polled, the compaction runs until it completes or the partition is closed.
     ///
-    /// `announce` gets the last tombstone of a segment before it is removed. If it returns false, the compaction is
-    /// cancelled.
+    /// Before a segment's tombstones are removed, `announce` is called with the last of them. If it returns false, the
+    /// compaction is cancelled.
     pub(crate) async fn compact<F: Future<Output = bool>>(
         self: &Arc<Self>,
         run: CompactionRun,

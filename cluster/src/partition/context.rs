@@ -1,4 +1,4 @@
-//! What the partitions of a node share.
+//! The node-wide services and settings that all partitions share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,28 +14,29 @@ use super::replication::link::Links;
 use crate::idempotence::MemoryLimit;
 use crate::limits::{Limit, NodeLimits};
 
-/// What a partition uses of its node.
+/// The node-wide services and settings that a partition uses.
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionContext {
     pub(crate) disk: Arc<DiskPool>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Producers are forgotten after so long without a write.
+    /// A producer's state is dropped after this long without a write.
     pub(crate) producer_expiration: Duration,
     /// The pause between two attempts to repair a log after a disk error.
     pub(crate) repair_backoff: Duration,
-    /// The limit on the memory for producers and keys.
+    /// The node-wide memory limit for producer state and idempotency keys.
     pub(crate) memory: Arc<MemoryLimit>,
     pub(crate) metadata: watch::Receiver<VersionedImage>,
     pub(crate) counts: Counts,
-    /// Counts the appends that the partitions have not answered yet. It has no limit.
+    /// Counts the unfinished appends of all partitions. It is only a counter, and never rejects an append.
     pub(crate) appends: Limit,
-    /// The sessions with the leaders of the partitions that this node follows.
+    /// The replication sessions with the leaders of the partitions that this node follows.
     pub(crate) links: Arc<Links>,
-    /// The changes of in-sync replicas that wait for the controller.
+    /// The proposed changes of in-sync replicas that have yet to be sent to the controller.
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) limits: Arc<NodeLimits>,
-    /// The share of the trims for followers that are in sync. Their fetches wait for a trim, and so do producers.
+    /// A separate queue for in-sync followers that wait to delete the records below their leader's log start offset.
+    /// These deletions are urgent, because a follower does not fetch while it waits, which delays producers.
     pub(crate) urgent_trims: Limit,
-    /// Counts the changes of roles on this node, and wakes up those who wait for one.
+    /// A counter that rises when a replica on this node becomes leader or follower, to wake tasks that wait for that.
     pub(crate) role_changes: watch::Sender<u64>,
 }

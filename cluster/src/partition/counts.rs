@@ -1,7 +1,7 @@
-//! Counters for written and read records: the node's metrics of its logs, and the traffic of each topic.
+//! Counts the records that are written and read, for the node's log metrics and for per-topic traffic.
 //!
-//! Handles are looked up once, when the broker starts. The recorder never removes a series, and the series of a deleted
-//! topic must end: so the traffic of topics is counted here.
+//! Metric handles are looked up once, when the broker starts. Per-topic traffic is counted here instead of in the
+//! metrics recorder, because the recorder cannot remove the series of a deleted topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use metrics::Histogram;
 use parking_lot::Mutex;
 use tidegate_types::{SequencedBatch, TopicName};
 
-/// Records and bytes of one topic since the node started or the topic was created.
+/// The records and bytes written to and read from one topic since the node started or the topic was created.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) records_in: AtomicU64,
@@ -29,7 +29,7 @@ struct Node {
     topics: Mutex<BTreeMap<TopicName, Arc<Traffic>>>,
 }
 
-/// The counters of one partition. Cheap to clone.
+/// The metric handles with which one partition counts its writes, reads and syncs. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Counts {
     node: Arc<Node>,
@@ -37,7 +37,7 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    /// The node's counters, without a topic.
+    /// Creates the node-wide metric handles, which are not yet tied to a topic.
     pub(crate) fn new() -> Self {
         let node = Node {
             append_seconds: metrics::histogram!("tidegate_log_append_seconds"),
@@ -61,12 +61,11 @@ impl Counts {
         self.node.topics.lock().remove(topic);
     }
 
-    /// The traffic of the topic.
     pub(crate) fn traffic(&self) -> &Traffic {
         &self.topic
     }
 
-    /// Counts batches that were written together in `time`.
+    /// Records in the metrics one write of `batches` that took `time`.
     pub(crate) fn appended(&self, batches: &[SequencedBatch], time: Duration) {
         self.node.append_seconds.record(time);
         let mut records = 0;
@@ -82,7 +81,7 @@ impl Counts {
         self.topic.bytes_in.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Counts a sync.
+    /// Records in the metrics one disk sync that took `time`.
     pub(crate) fn synced(&self, time: Duration) {
         self.node.fsync_seconds.record(time);
     }

@@ -1,6 +1,6 @@
-//! Finds damage in a replica's log: when it is read, and in a scan of what nobody reads.
+//! Detects damage in a replica's log, both during normal reads and in a background scan that covers unread data.
 //!
-//! A damaged replica raises a fault. The node then gives up its leadership and copies it anew
+//! A damaged replica raises a fault. The node then resigns the partition's leadership and re-replicates the log
 //! (`replica_manager/repair.rs`).
 
 use bytes::Bytes;
@@ -12,18 +12,19 @@ use crate::faults::FaultKind;
 use crate::limits::Limit;
 use crate::stored::{Batches, ReadRange, find, read};
 
-/// The result of a read.
+/// The batches that a log read returned, and the offset at which to continue.
 #[derive(Debug)]
 pub(crate) struct Found<T> {
     pub(crate) batches: T,
     /// The offset after the batches.
     pub(crate) next: Offset,
-    /// Whether this node has checked their CRCs.
+    /// Whether this node has checked the batches' CRCs.
     pub(crate) is_verified: bool,
 }
 
 impl Partition {
-    /// As [`read()`]. If another replica can stand in, batches in memory are verified first.
+    /// Reads batches like [`read()`]. If the partition has other replicas, batches that are read into memory are also
+    /// checked for damage.
     ///
     /// # Errors
     /// As [`read()`]. [`Error::is_damage`] tells whether another replica has to be asked.
@@ -46,7 +47,7 @@ impl Partition {
     /// deleted.
     ///
     /// # Errors
-    /// The disk's.
+    /// A disk error.
     pub(crate) async fn verify(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
         self.verified(find(&self.reader, ReadRange::uncommitted(from, self.offsets().log_end, max_bytes)).await)
     }
@@ -61,8 +62,8 @@ impl Partition {
         verified.inspect_err(|error| self.note_damage(error))
     }
 
-    /// Marks the replica as damaged if the error says so. The files of a closed partition may have been removed on
-    /// purpose.
+    /// Marks the replica as damaged if `error` indicates damage. Errors from a closed partition are ignored, because
+    /// its files may have been removed on purpose.
     pub(crate) fn note_damage(&self, error: &Error) {
         if self.is_open() && error.is_damage() && self.reporter.raise(FaultKind::ReplicaDamaged, error.to_string()) {
             tracing::error!(partition = %self.id, %error, "the replica is damaged");

@@ -1,7 +1,8 @@
-//! Tasks that work in a partition's directory beside its log task: deletion of files, and compaction.
+//! Tracks the background tasks that work in a partition's directory alongside the log task: file deletion and
+//! compaction.
 //!
-//! Closing the partition waits for them, because another log may then take over the directory. The next start deletes
-//! files that were left.
+//! Closing the partition waits for these tasks, because another log may then take over the directory. Leftover files
+//! are deleted at the next startup.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,13 +15,14 @@ use tokio_util::task::TaskTracker;
 
 use crate::limits::{Limit, LimitKind, Permits};
 
-/// The most deletions of one partition that wait for `file.delete.delay.ms`. Further files are deleted at once: the
-/// delay only gives operators time to look at them.
+/// The maximum number of deletions per partition that wait for `file.delete.delay.ms`. Further files are deleted
+/// immediately, which is safe because the delay only gives operators time to inspect them.
 const DELAYED_MAX: usize = 64;
-/// How long a removal of files waits for those of other partitions.
+/// How long a file removal waits for other partitions' removals to finish. After that, it proceeds anyway.
 pub(super) const REMOVAL_WAIT: Duration = Duration::from_secs(3_600);
 
-/// The tasks of one partition. Clones share them.
+/// Tracks one partition's background file deletion and compaction, so that closing it can wait for them. Clones share
+/// the same state.
 #[derive(Debug, Clone)]
 pub(super) struct DirectoryTasks {
     tracker: TaskTracker,
@@ -40,17 +42,17 @@ impl DirectoryTasks {
         }
     }
 
-    /// The tracker that each of these tasks has to be spawned with.
+    /// The tracker on which file deletion and compaction must be spawned, so that closing the partition waits for them.
     pub(super) fn tracker(&self) -> &TaskTracker {
         &self.tracker
     }
 
-    /// Set when compaction has to end soon.
+    /// The flag that tells a running compaction to stop because the partition is closing.
     pub(super) fn stop_compaction(&self) -> &Arc<AtomicBool> {
         &self.stop_compaction
     }
 
-    /// Runs `wait` until the partition is being closed.
+    /// Awaits `wait`, or returns `None` if the partition starts closing first.
     pub(super) async fn unless_closing<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         self.closing.run_until_cancelled(wait).await
     }
@@ -68,7 +70,7 @@ impl DirectoryTasks {
         self.tracker.wait().await;
     }
 
-    /// Deletes files after `delay`, in turn with the other `removals` of the node.
+    /// Deletes segment files after `delay`. `removals` limits the number of concurrent deletions on the node.
     pub(super) async fn delete(&self, files: RemovedSegments, delay: Duration, removals: &Limit) {
         if files.is_empty() {
             return;
@@ -80,7 +82,7 @@ impl DirectoryTasks {
             return;
         }
 
-        // The permit only spares the disk, so the files are deleted without it if the wait ends otherwise.
+        // The permit only reduces disk load, so the files are deleted even if it cannot be acquired.
         let mut permits = Permits::default();
         let _ = self.unless_closing(permits.wait(removals, 1, Instant::now() + REMOVAL_WAIT)).await;
         let delete = move || {

@@ -1,4 +1,4 @@
-//! Reports to the node's health whether a partition's log takes writes, and schedules the attempts to repair it.
+//! Raises a health fault when a partition's log stops accepting writes, and schedules automatic repair attempts.
 
 use std::time::Duration;
 
@@ -7,26 +7,26 @@ use tokio::time::Instant;
 
 use crate::faults::{FaultKind, Reporter};
 
-/// The state of a log after write errors.
+/// Tracks a log's failed or stalled disk writes, reports them as health faults, and schedules repair attempts.
 #[derive(Debug)]
 pub(super) struct DiskFaults {
     reporter: Reporter,
     backoff: Duration,
     has_failed: bool,
-    /// Failures in a row: of writes, and of attempts to repair the log.
+    /// The number of consecutive failed writes and failed repair attempts.
     failures: u32,
     last_failure: Option<Instant>,
     repair_at: Option<Instant>,
-    /// When the running job counts as stalled. Set by the first call of [`DiskFaults::stall_at`] during the job.
+    /// When the running disk operation counts as stalled. Set by its first call of [`DiskFaults::stall_at`].
     stall_at: Option<Instant>,
     is_stalled: bool,
 }
 
-/// The longest pause before an attempt, as a multiple of the backoff.
+/// The longest pause before an automatic repair attempt, as a multiple of the base backoff.
 const BACKOFFS_MAX: u32 = 10;
 
-/// The pause after this many failures in a row: short after the first one, since most faults pass; then the backoff,
-/// twice the backoff, and so on.
+/// The pause before the next repair attempt after `failures` consecutive failures. With a `backoff` of 30 s, the pauses
+/// are 1 s, 30 s, 60 s, 120 s, 240 s, and then 300 s. The first is short because most faults are transient.
 fn pause(backoff: Duration, failures: u32) -> Duration {
     match failures {
         0 | 1 => backoff / 30,
@@ -35,7 +35,6 @@ fn pause(backoff: Duration, failures: u32) -> Duration {
 }
 
 impl DiskFaults {
-    /// The state of a log that has just been opened.
     pub(super) fn new(reporter: Reporter, backoff: Duration) -> Self {
         Self {
             reporter,
@@ -49,7 +48,7 @@ impl DiskFaults {
         }
     }
 
-    /// When the running job counts as stalled; `None` if the log has a fault already.
+    /// When the running disk operation counts as stalled; `None` if the log already has a fault.
     pub(super) fn stall_at(&mut self, limit: impl FnOnce() -> Instant) -> Option<Instant> {
         (!self.is_stalled && !self.has_failed).then(|| *self.stall_at.get_or_insert_with(limit))
     }
@@ -58,7 +57,7 @@ impl DiskFaults {
         self.is_stalled
     }
 
-    /// Reports that the running job is stalled.
+    /// Raises a health fault because the running disk operation has taken too long.
     pub(super) fn stalled(&mut self) {
         self.is_stalled = true;
         self.reporter.raise(
@@ -67,8 +66,8 @@ impl DiskFaults {
         );
     }
 
-    /// Reports a log that takes no more writes. Call this after each job, before any client learns that a write has
-    /// failed.
+    /// Raises a fault if the log no longer accepts writes. Call this after each job, before any client learns that a
+    /// write has failed.
     pub(super) fn check(&mut self, log: &PartitionLog) {
         self.stall_at = None;
         if std::mem::take(&mut self.is_stalled) {
@@ -86,12 +85,12 @@ impl DiskFaults {
         self.repair_at
     }
 
-    /// An attempt to repair the log has begun, or the log is gone.
+    /// Cancels the scheduled repair, because an attempt has started or the log is gone.
     pub(super) fn clear_schedule(&mut self) {
         self.repair_at = None;
     }
 
-    /// Takes the result of an attempt.
+    /// Records the result of a repair attempt.
     pub(super) fn repaired(&mut self, log: &PartitionLog, result: &Result<(), tidegate_storage::Error>) {
         match result {
             Ok(()) => {
@@ -102,7 +101,7 @@ impl DiskFaults {
                 let first = log.failure().unwrap_or_default();
                 self.reporter.raise(
                     FaultKind::PartitionReadOnly,
-                    format!("{first}; its last segment could not be written anew: {error}"),
+                    format!("{first}; its last segment could not be rewritten: {error}"),
                 );
                 self.schedule();
             }
@@ -111,8 +110,8 @@ impl DiskFaults {
 
     fn schedule(&mut self) {
         let now = Instant::now();
-        // After a long time without failures the pauses begin anew. A log that fails repeatedly is copied less and less
-        // often.
+        // The backoff resets only after a long time without failures, so a log that keeps failing is repaired less and
+        // less often.
         if self.last_failure.is_some_and(|last| now.duration_since(last) > 2 * BACKOFFS_MAX * self.backoff) {
             self.failures = 0;
         }

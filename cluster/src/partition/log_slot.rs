@@ -1,4 +1,4 @@
-//! Where a partition's log is: with its task, or with a disk thread for one job.
+//! Tracks who currently owns a partition's log: the log task, or a disk thread that has borrowed it for one job.
 
 use tidegate_model::error::Error;
 use tidegate_storage::{DiskPool, PartitionLog, WriteMode};
@@ -7,16 +7,16 @@ use tokio::sync::oneshot;
 use super::mailbox::Reply;
 use super::write_batch::WriteBatch;
 
-/// What a disk thread has done with the log.
+/// The result of one operation that a disk thread has run on a partition's log.
 pub(super) enum JobOutcome {
     Written(Box<WriteBatch>, Result<(), Error>),
     Job(Reply),
-    /// A detached sync has ended.
+    /// A background sync, which ran concurrently with later writes, has finished.
     Synced,
     Repaired(Result<(), tidegate_storage::Error>),
 }
 
-/// The log as it comes back from a disk thread.
+/// What a disk thread returns after an operation: the log that it borrowed, and the operation's results.
 pub(super) struct FinishedJob {
     pub(super) log: Box<PartitionLog>,
     pub(super) done: JobOutcome,
@@ -26,9 +26,9 @@ pub(super) struct FinishedJob {
 
 pub(super) enum LogSlot {
     Idle(Box<PartitionLog>),
-    /// A disk thread has the log, and sends it back.
+    /// A disk thread has borrowed the log, and will return it through this channel.
     Busy(oneshot::Receiver<FinishedJob>),
-    /// A disk thread panicked, or the partition was closed.
+    /// The log is no longer available, because a disk thread panicked or the partition was closed.
     Lost,
 }
 
@@ -53,7 +53,7 @@ impl LogSlot {
         Self::Busy(returned)
     }
 
-    /// Takes the idle log as if a disk thread had returned it after a sync.
+    /// Wraps the idle log as a finished job, so that a completed background sync is handled like any disk operation.
     pub(super) fn take_synced(&mut self) -> Option<FinishedJob> {
         let Self::Idle(log) = std::mem::replace(self, Self::Lost) else { return None };
         Some(FinishedJob { log, done: JobOutcome::Synced, synced: Ok(()) })

@@ -1,9 +1,11 @@
-//! The task that owns a partition's log. It gives the log to a disk thread for one job at a time: a write, or a job of
-//! [`Partition::with_log`](super::Partition::with_log). While a small write is synced, the next appends gather. After a
-//! large one they are written during the sync, unless the partition has other replicas. Those copy the records during
-//! the sync. A crash can then leave a follower with records that its leader has lost, and that were not acknowledged.
+//! The task that owns a partition's log. It lends the log to a disk thread for one job at a time: either a write, or a
+//! job from [`Partition::with_log`](super::Partition::with_log).
 //!
-//! | an append is answered | on the disk by then |
+//! While a small write is being synced, new appends accumulate for the next write. After a large write, new appends are
+//! written during the sync, unless the partition has followers. Followers copy the records during the leader's sync, so
+//! a crash can leave a follower with unacknowledged records that the leader has lost.
+//!
+//! | settings | on disk when the append is acknowledged |
 //! |---|---|
 //! | `acks=all`, `durability=fsync` | all records up to its own, in segment or journal, and its directory entry |
 //! | `acks=leader`, or `durability=replicated` | nothing: the records are in the page cache |
@@ -12,7 +14,7 @@
 //! acknowledged. A crash leaves a prefix of the writes. A write that was cut short ends at its last complete batch.
 //!
 //! [`Leader`] decides what is written. If another node leads the partition, the
-//! [`follower`](super::replication::follower) writes to the log, by jobs.
+//! [`follower`](super::replication::follower) writes to the log by submitting jobs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,9 +49,9 @@ pub(super) struct LogTask {
     config: watch::Receiver<TopicConfig>,
     log: LogSlot,
     reader: LogReader,
-    /// Notified when a sync has ended that has run beside the log.
+    /// Notified when a background sync finishes.
     synced: Arc<Notify>,
-    /// Gets the log's end between the running job's write and its sync, if followers wait for that.
+    /// Receives the log end after the running job's write and before its sync, so that followers can start copying.
     written: Option<oneshot::Receiver<Offset>>,
     jobs: VecDeque<LogJob>,
     leader: Leader,
@@ -135,7 +137,7 @@ impl LogTask {
             }
         }
         inbox.close();
-        // Before the close, which waits for compaction, which may wait for the log.
+        // Do this first to avoid a deadlock: closing waits for compaction, which may be waiting for the log.
         refuse(&mut inbox);
         self.leader.refuse_all();
         finish_tasks(&self.tasks, &mut inbox).await;
@@ -143,7 +145,8 @@ impl LogTask {
         refuse(&mut inbox);
     }
 
-    /// Proposes a change of the in-sync replicas, if one is needed. Returns when to look again.
+    /// Checks whether followers must leave or join the in-sync replicas, or the current set must be confirmed, and
+    /// queues the resulting proposal for the controller. Returns when the next check is due.
     fn review_in_sync(&mut self) -> Option<Instant> {
         let (proposal, review_at) =
             self.leader.review_in_sync(InSyncContext { now: Instant::now, metadata: &self.context.metadata });
@@ -158,7 +161,7 @@ impl LogTask {
         self.offsets.borrow().is_sole_replica()
     }
 
-    /// When the running job counts as stalled. A log without other replicas has no such limit.
+    /// When the running disk operation counts as stalled. A partition without other replicas has no such deadline.
     fn stall_at(&mut self) -> Option<Instant> {
         if self.is_sole_replica() {
             return None;
@@ -166,7 +169,7 @@ impl LogTask {
         self.faults.stall_at(|| Instant::now() + self.context.metadata.borrow().image.controller_config.replica_lag_max)
     }
 
-    /// Takes a message and all others that have arrived.
+    /// Handles `first` and every other message that is already in the inbox.
     fn receive(&mut self, first: Option<Message>, inbox: &mut mpsc::Receiver<Message>) {
         // Without a message, the last handle was dropped, and the result of the close does not matter.
         let mut next = Some(first.unwrap_or_else(|| Message::Close(oneshot::channel().0)));
@@ -191,7 +194,7 @@ impl LogTask {
     }
 
     fn start_next_job(&mut self) {
-        // Also while the disk is busy, which may take long.
+        // Do this even while the disk is busy, because the running job may take a long time.
         if let Some(error) = self.hand_over.refusal(&self.leader.offsets()) {
             self.leader.refuse_queue(&error);
             if self.faults.is_stalled() {
@@ -205,7 +208,7 @@ impl LogTask {
         }
     }
 
-    /// Gives the log to a disk thread, if there is something to do.
+    /// Lends the log to a disk thread for the next write, sync or other operation, if any is pending.
     fn next_job(&mut self, mut log: Box<PartitionLog>) -> LogSlot {
         let instant = Instant::now();
         self.take_role(instant);
@@ -249,7 +252,7 @@ impl LogTask {
         let unsynced_records = write.end().since(log.synced_end());
         let sync = config.durability == Durability::Fsync || unsynced_records >= config.flush_records || is_flush_due;
         let counts = self.context.counts.clone();
-        // Also after a failed write, because the records before it may need the sync.
+        // Sync even after a failed write, because earlier records may need it.
         let sync = sync.then(|| write.mode(&log, may_overlap.then_some(&self.synced)));
         let is_awaited = config.durability == Durability::Fsync && !self.is_sole_replica();
         let (sender, written) = is_awaited.then(oneshot::channel).unzip();
@@ -290,7 +293,7 @@ impl LogTask {
         }
     }
 
-    /// Takes the log back, and answers the appends and jobs that are done.
+    /// Takes the log back from the disk thread, and completes the finished appends and jobs.
     fn finish_job(&mut self, done: Option<FinishedJob>) {
         self.written = None;
         let Some(FinishedJob { mut log, done, synced }) = done else {
@@ -306,8 +309,8 @@ impl LogTask {
         }
         self.leader.advance(&log);
         self.memory.update(log.producers(), Instant::now());
-        // Before the offsets are updated: with `durability=replicated`, that acknowledges written records, also if
-        // their sync has failed.
+        // Handle failures before updating the offsets. With `durability=replicated`, the update would acknowledge
+        // written records even though their sync has failed.
         let reply = match done {
             JobOutcome::Written(write, written) => {
                 if let Some(error) = written.err().or(synced.err().map(|_| Error::WriteOutcomeUnknown)) {
@@ -331,14 +334,14 @@ impl LogTask {
     fn finish_repair(&mut self, log: &PartitionLog, result: &Result<(), tidegate_storage::Error>) {
         self.faults.repaired(log, result);
         if let Err(error) = result {
-            tracing::warn!(partition = %self.id, %error, "the partition still takes no records; the node will try again");
+            tracing::warn!(partition = %self.id, %error, "automatic repair failed, so the partition is still read-only; the node will retry");
         }
-        // A failed attempt may already have cut the log.
+        // A failed attempt may already have truncated the log.
         if result.is_ok() || log.log_end() < self.leader.offsets().log_end {
             let lost_records = self.leader.log_repaired(log);
             if lost_records > 0 {
                 metrics::counter!("tidegate_recovery_lost_records_total").increment(lost_records);
-                tracing::error!(partition = %self.id, log_end = %log.log_end(), lost_records, "records that were readable and not synced are gone");
+                tracing::error!(partition = %self.id, log_end = %log.log_end(), lost_records, "records that were readable but not yet synced have been lost");
             }
         }
     }
@@ -358,7 +361,7 @@ impl LogTask {
     fn update_offsets(&mut self) {
         let mut offsets = self.leader.offsets().with_stable_ends(&self.reader);
         offsets.is_abandoned = self.faults.is_stalled() && self.hand_over.refusal(&offsets).is_some();
-        // Also if no offset has changed: the start of the log may have.
+        // Notify even if these offsets are unchanged, because the log start may have moved.
         let before = self.offsets.send_replace(offsets);
         if (before.role, before.is_ready(), before.is_complete())
             != (offsets.role, offsets.is_ready(), offsets.is_complete())
@@ -376,7 +379,7 @@ impl LogTask {
         self.memory.update(log.producers(), instant);
     }
 
-    /// When an idle log needs attention without a message: for a sync, a held append, a repair, or expired producers.
+    /// When the idle task must wake up for a sync, a buffered append, a repair, or producer expiry.
     fn next_wake_up(&self, log: &PartitionLog) -> Option<Instant> {
         let flush_at = self.flush_at.filter(|_| log.is_writable());
         [flush_at, self.leader.next_due(), self.memory.next_check(), self.faults.repair_at()]
@@ -385,7 +388,7 @@ impl LogTask {
             .min()
     }
 
-    /// Answers everything that waits for a log that is lost.
+    /// Fails all waiting appends and jobs, because the log is no longer available (for example after a panic).
     fn refuse_all(&mut self) {
         self.leader.refuse_all();
         self.jobs.drain(..).for_each(LogJob::refuse);

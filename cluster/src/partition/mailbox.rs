@@ -1,4 +1,4 @@
-//! The messages to the task that owns a partition's log, and what becomes of them when the log is closed.
+//! Defines the messages to a partition's log task, and rejects them once the log is closed.
 
 use tidegate_model::error::Error;
 use tidegate_storage::{PartitionLog, WriteMode};
@@ -9,17 +9,18 @@ use super::directory_tasks::DirectoryTasks;
 use super::role::{Assignment, ReplicaProgress};
 use crate::stored::append::Append;
 
-/// A job that needs the log.
+/// An operation that needs exclusive access to a partition's log, and runs on a disk thread.
 pub(super) struct LogJob {
-    /// Gets `None` if the log is closed.
+    /// Called with the log, or with `None` if the log is closed.
     pub(super) run: Box<RunJob>,
-    /// What the job appends, if the log has to be synced after it.
+    /// The offsets and size of the batches that the job appends; `None` if the log needs no sync afterwards.
     pub(super) synced: Option<SyncedAppend>,
 }
 
 type RunJob = dyn FnOnce(Option<&mut PartitionLog>) -> Reply + Send;
 
-/// Is called after the partition's offsets are updated, with the result of the sync if there was one.
+/// The callback that completes a job. It runs after the partition's offsets are updated, and gets the result of the
+/// sync if there was one.
 pub(super) type Reply = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 impl LogJob {
@@ -29,18 +30,20 @@ impl LogJob {
     }
 }
 
-/// The extent of the batches that a follower appends.
+/// The offset range and size of the batches that a follower appends and then syncs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SyncedAppend {
     pub(super) first: Offset,
     pub(super) end: Offset,
     pub(super) bytes: u64,
-    /// The epoch of the last batch.
+    /// The leader epoch of the last batch.
     pub(super) epoch: LeaderEpoch,
 }
 
 impl SyncedAppend {
-    /// Batches that begin before the log's end need a truncation.
+    /// Chooses the thread for a follower's write. A small append at the log end can run directly on the write-ahead
+    /// log's thread (`Quick`). Any other write, such as one that first needs a truncation, runs on a pool thread
+    /// (`Plain`).
     pub(super) fn mode(self, log: &PartitionLog) -> WriteMode {
         if self.first == log.log_end() && log.is_quick_append(self.bytes, self.end, self.epoch) {
             WriteMode::Quick
@@ -50,21 +53,22 @@ impl SyncedAppend {
     }
 }
 
-/// A message to the log task.
+/// A message to the task that owns a partition's log.
 pub(super) enum Message {
     Append(Append),
     Job(LogJob),
-    /// Takes effect between jobs: the role does not change while a job uses the log.
+    /// Makes the replica leader or follower, or updates its in-sync replicas. It takes effect between disk operations.
     Assign(Assignment),
     Replica(ReplicaProgress),
-    /// The copying from the leader of this epoch has stopped, or with `None` runs again.
+    /// With `Some(epoch)`, this follower's replication from the leader of that epoch has stopped. With `None`, it has
+    /// resumed.
     Interrupted(Option<LeaderEpoch>),
     /// Closes the log after everything before this message. The reply is the synced end of the log.
     Close(oneshot::Sender<Result<Offset, Error>>),
 }
 
 impl Message {
-    /// Answers a message that arrived after the log was closed.
+    /// Rejects a message that arrived after the log was closed.
     fn refuse(self) {
         match self {
             Self::Append(append) => append.turn_away(&Error::LeaderUnavailable),
@@ -74,8 +78,8 @@ impl Message {
     }
 }
 
-/// Waits for the tasks in the partition's directory. A task may have reserved its place in the inbox before the inbox
-/// was closed: its message is refused, because the task waits for the answer.
+/// Waits for the background tasks in the partition's directory. A task may have reserved an inbox slot before the inbox
+/// was closed. Its message must still be rejected, or the task would wait forever for the reply.
 pub(super) async fn finish_tasks(tasks: &DirectoryTasks, inbox: &mut mpsc::Receiver<Message>) {
     let refuse_late = async {
         while let Some(message) = inbox.recv().await {

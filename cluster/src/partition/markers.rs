@@ -1,4 +1,4 @@
-//! Ending a transaction in a partition, and waiting until readers get its records.
+//! Writes a transaction's commit or abort marker to a partition, and waits until committed records become readable.
 
 use std::time::Duration;
 
@@ -12,23 +12,25 @@ use super::mailbox::Message;
 use super::{Partition, StableOffsetStall};
 use crate::stored::append::{Acks, Append, AppendReply, DuplicateStatus, Payload};
 
-/// How long commits wait for an older transaction. Most transactions end sooner.
+/// How long a commit waits for its records to become readable while an older open transaction holds back the last
+/// stable offset. After that, the commit succeeds but reports that its records are not visible yet.
 const OLDER_WAIT: Duration = Duration::from_millis(50);
 
 impl Partition {
-    /// The pass of a producer in the current leader epoch.
+    /// Returns a producer's verification guard (KIP-890) for the current leader epoch. The producer's transactional
+    /// batches are written only while the guard is valid.
     pub(crate) fn guard(&self, holder: &KafkaProducer) -> VerificationGuard {
         let epoch = self.epoch();
         self.guards.lock().take(holder, epoch)
     }
 
-    /// Revokes the passes of a producer. Returns the first offset of its open transaction when all its batches are
-    /// acknowledged.
+    /// Revokes a producer's verification guards, which stops late writes. Waits until all its batches are acknowledged,
+    /// and returns the first offset of its open transaction.
     ///
     /// # Errors
     /// As [`Partition::end_transaction`].
     pub(crate) async fn revoke_guards(&self, producer: ProducerEpoch) -> Result<Option<Offset>, Error> {
-        // This marker names no transaction, so it only waits.
+        // This marker matches no transaction, so it writes nothing and only waits for earlier appends.
         let first_offset = Some(Offset::MAX);
         let marker = Marker { producer, first_offset, outcome: Outcome::Abort, coordinator_epoch: LeaderEpoch::ZERO };
         self.end_transaction(marker, None).await?;
@@ -61,7 +63,9 @@ impl Partition {
         })
     }
 
-    /// Returns false if an older transaction stays open. A long one delays only the first commits behind it.
+    /// Waits for the last stable offset to reach `wanted`, and returns whether it did. Gives up once an older open
+    /// transaction has held that offset back for 50 ms. All commits share this timer, so later commits behind the same
+    /// transaction do not wait again.
     async fn until_stable(&self, wanted: Offset) -> bool {
         let mut offsets = self.watch();
         let start = Instant::now();
@@ -78,7 +82,8 @@ impl Partition {
         }
     }
 
-    /// When the first commit began to wait at this last stable offset. The caller began at `since`.
+    /// Returns when commits first started waiting for the last stable offset to advance beyond `last_stable`. `since`
+    /// is when the caller started waiting.
     fn stalled_since(&self, last_stable: Offset, since: Instant) -> Instant {
         let mut stall = self.stall.lock();
         stall.take_if(|known| known.last_stable != last_stable);

@@ -1,17 +1,17 @@
-//! One partition: a handle with any number of clones, and a task that owns the log.
+//! A partition replica on this node. It consists of a shared handle and one task that owns the log.
 //!
 //! ```text
 //!   reserve, send ──> queue ──> log task ──> disk thread: write, sync
 //!   find_duplicate ─────┘           ^                │
 //!        reply <── high watermark <─┴────────────────┘
 //!   trim, expire, compact ──> with_log ──> log task ──> disk thread ──> files deleted by another thread
-//!   readers: watch the high watermark and read the log beside the writer
+//!   readers: watch the high watermark and read the log concurrently with the writer
 //! ```
 //!
 //! | file | subject |
 //! |---|---|
 //! | [`log_task`], [`log_slot`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
-//! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
+//! | [`leader`], [`write_batch`] | what is written next, and when appends are acknowledged |
 //! | [`role`], [`replication`] | leading or following, and copying the leader's log |
 //! | [`markers`] | ending transactions |
 //! | [`damage`] | reads that find a damaged replica |
@@ -19,7 +19,7 @@
 //! | [`replication::high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |
-//! | [`disk_faults`], [`counts`] | what operators see |
+//! | [`disk_faults`], [`counts`] | health faults and metrics |
 
 mod compaction;
 mod context;
@@ -78,13 +78,15 @@ use crate::stored::append::{
 pub(crate) struct Partition {
     id: TopicPartition,
     mailbox: mpsc::Sender<Message>,
-    /// For appends that are refused if they do not fit.
+    /// The append queue's limits for clients whose appends are rejected when it is full, such as HTTP clients.
     queue: QueueLimits,
-    /// For appends that wait until they fit. With one limit for both, either kind of client could starve the other.
+    /// The append queue's limits for Kafka clients, whose appends wait when it is full. They are separate from `queue`,
+    /// so that neither kind of client can starve the other.
     in_order_queue: QueueLimits,
-    /// Lets one trim or compaction at a time change the list of segments.
+    /// Lets only one deletion of old records, or one compaction, change the list of segments at a time.
     segments: Limit,
-    /// Markers have their own limit, so that a partition with too many appends still ends its transactions.
+    /// The limit on queued transaction markers. It is separate, so that a partition whose append queue is full can
+    /// still end its transactions.
     markers: Limit,
     guards: Mutex<VerificationGuards>,
     stall: Mutex<Option<StableOffsetStall>>,
@@ -93,8 +95,9 @@ pub(crate) struct Partition {
     reader: LogReader,
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
-    /// Each append that is decided or written from now on is checked against at least this number of the topic's
-    /// partitions.
+    /// The highest topic partition count that `find_key` has handled. The first idempotency key lookup after partitions
+    /// are added must wait for the write in progress, because that write may contain requests routed with the old
+    /// count.
     checked_partitions: AtomicU32,
     context: PartitionContext,
     tasks: DirectoryTasks,
@@ -103,7 +106,7 @@ pub(crate) struct Partition {
     latest_role: Mutex<Option<LatestRole>>,
 }
 
-/// The limits on the appends that wait for a partition.
+/// Limits on the number and total size of the appends that are queued for a partition.
 #[derive(Debug)]
 struct QueueLimits {
     requests: Limit,
@@ -119,7 +122,7 @@ impl QueueLimits {
     }
 }
 
-/// A last stable offset that has kept a commit waiting.
+/// Records since when an older open transaction has held back the last stable offset and kept a commit waiting.
 #[derive(Debug)]
 struct StableOffsetStall {
     last_stable: Offset,
@@ -129,36 +132,36 @@ struct StableOffsetStall {
 #[derive(Debug)]
 struct LatestRole {
     role: RoleChange,
-    /// As [`Assignment::added_by`].
+    /// The id of the running reassignment that added this replica, if any; see [`Assignment::added_by`].
     added_by: Option<u64>,
     /// Copies the leader's log, if another node leads the partition.
     follower: Option<AbortOnDropHandle<()>>,
 }
 
-/// The room for one append in a partition. Taking it in all partitions of a request before the first append is sent
-/// makes sure that the request is queued everywhere or nowhere.
+/// Queue capacity reserved for one append. A request reserves slots in all its partitions before it sends any append,
+/// so that it is queued either everywhere or nowhere.
 #[derive(Debug)]
 pub(crate) struct AppendSlot {
     admitted: Permits,
     place: mpsc::OwnedPermit<Message>,
-    /// Takes the append if the leadership ends before it is written.
+    /// Forwards the append to the next leader if the leadership ends before it is written.
     pub(crate) redirect: Option<Box<dyn Redirect>>,
-    /// As [`Append::is_in_order`].
+    /// Whether the producer's batches always arrive in sequence order; see [`Append::is_in_order`].
     is_in_order: bool,
-    /// As [`Append::known_partitions`].
+    /// The topic's partition count when the records were routed; see [`Append::known_partitions`].
     pub(crate) known_partitions: Option<u32>,
-    /// As [`Append::expected_offset`].
+    /// The offset that a conditional append expects; see [`Append::expected_offset`].
     pub(crate) expected_offset: Option<Offset>,
-    /// As [`Append::guard`].
+    /// The verification guard (KIP-890) of a transactional batch; see [`Append::guard`].
     pub(crate) guard: Option<VerificationGuard>,
 }
 
-/// The room in the mailbox for messages besides appends and markers. Few can arrive at once, because trims and
-/// compactions take turns on a node.
+/// Mailbox capacity for messages other than appends and markers. Few can arrive at once, because a node runs its trims
+/// and compactions one at a time.
 const MAILBOX_RESERVE: usize = 8;
 
 impl Partition {
-    /// Starts the task of a log that has been recovered.
+    /// Starts the task that owns a recovered log, and returns the partition's handle.
     pub(crate) fn start(
         id: TopicPartition,
         assignment: &Assignment,
@@ -215,7 +218,6 @@ impl Partition {
         &self.id
     }
 
-    /// The leader epoch.
     pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.offsets().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
@@ -238,7 +240,7 @@ impl Partition {
         &self.context.counts
     }
 
-    /// The limits that requests can wait for, or be refused by.
+    /// This partition's resource limits, such as its queue sizes, which can delay or reject requests.
     pub(crate) fn limits(&self) -> [&Limit; 7] {
         let Self { queue, in_order_queue, markers, segments, tasks, .. } = self;
         [
@@ -252,7 +254,6 @@ impl Partition {
         ]
     }
 
-    /// The current offsets.
     pub(crate) fn offsets(&self) -> PartitionOffsets {
         *self.offsets.borrow()
     }
@@ -261,13 +262,13 @@ impl Partition {
         self.offsets.has_changed().is_ok()
     }
 
-    /// The offsets as they change. The channel also wakes up when the start of the log moves, and is closed together
-    /// with the log.
+    /// Subscribes to changes of the partition's offsets. The channel is also notified when the log start offset moves,
+    /// and is closed together with the log.
     pub(crate) fn watch(&self) -> watch::Receiver<PartitionOffsets> {
         self.offsets.clone()
     }
 
-    /// Reserves room for an append of `bytes`, in this partition and in the `caller`'s memory.
+    /// Reserves capacity for an append of `bytes`, in this partition's queue and in the `caller`'s memory limit.
     ///
     /// # Errors
     /// [`Error::Overloaded`], or [`Error::LeaderUnavailable`] if the partition is closed.
@@ -282,8 +283,8 @@ impl Partition {
         self.slot(admitted.into())
     }
 
-    /// Waits for room for an append that is [in order](Append::is_in_order). The permits of its `request` count its
-    /// memory for the node, so the append keeps them until it is written.
+    /// Waits for queue capacity for an append that is [in order](Append::is_in_order). The append keeps the `request`'s
+    /// permits until it is written, because they account for its memory on the node.
     ///
     /// # Errors
     /// As [`Partition::reserve`].
@@ -316,28 +317,29 @@ impl Partition {
         })
     }
 
-    /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it
-    /// also finds a copy that is still being written, and returns when that copy is acknowledged.
+    /// Looks for an earlier copy of the request with these producer sequences. The lookup goes through the append
+    /// queue, so it also finds a copy that is still being written, and returns once that copy is acknowledged.
     ///
     /// Returns `None` if the partition does not have the whole request.
     ///
     /// # Errors
-    /// The errors that an append with these stamps gets. If the write of the copy fails, its error.
+    /// The errors that an append with these sequences would get, or the error from writing the copy.
     pub(crate) async fn find_duplicate(&self, sequences: BatchSequences) -> Result<Option<AppendReceipt>, Error> {
         let slot = self.slot(
             vec![self.queue.bytes.admit(size_of_val(sequences.as_slice()))?, self.queue.requests.admit(1)?].into(),
         )?;
         let (reply, result) = AppendReply::new(Acks::All, slot.admitted);
         slot.place.send(Message::Append(Append::lookup(sequences, reply)));
-        // The partition was closed before the lookup was answered.
+        // The partition was closed before the lookup completed.
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
-    /// The one of the ids of idempotency keys that the partition has. The node's metadata must give the topic at least
-    /// `partition_count` partitions. If the result is `None`, it stays so: see [`Error::PartitionsAdded`].
+    /// Returns whichever of the idempotency key `ids` this partition knows. The node's metadata must show at least
+    /// `partition_count` partitions for the topic. A result of `None` is final, because a delayed request that was
+    /// routed with fewer partitions is then rejected with [`Error::PartitionsAdded`].
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not safe yet.
+    /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not acknowledged yet.
     pub(crate) async fn find_key(&self, ids: &[i64], partition_count: u32) -> Result<Option<i64>, Error> {
         if self.checked_partitions.load(Ordering::Acquire) < partition_count {
             // A write that was decided before the change may be in progress.
@@ -380,7 +382,7 @@ impl Partition {
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
-    /// Closes the log after all admitted appends are written. Returns its synced end. New appends are refused.
+    /// Rejects new appends, writes the queued ones, and closes the log. Returns the offset up to which it is synced.
     pub(crate) async fn close(&self) -> Result<Offset, Error> {
         *self.latest_role.lock() = None;
         let (reply, closed) = oneshot::channel();
@@ -395,7 +397,8 @@ impl Partition {
 }
 
 impl AppendSlot {
-    /// Queues the batches of a coordinator with `acks=all`. It is the only writer, and has checked their producers.
+    /// Queues a coordinator's batches with `acks=all` and without producer checks. The coordinator is the partition's
+    /// only writer, and has already checked the producers.
     pub(crate) fn send_unchecked(self, batches: Vec<tidegate_types::RecordBatch>, bytes: usize) -> PendingAppend {
         let (reply, result) = AppendReply::new(Acks::All, self.admitted);
         let append = Append { sequences: Vec::new(), ..Append::new(Payload::Batches(batches), bytes, reply) };
@@ -403,7 +406,7 @@ impl AppendSlot {
         PendingAppend::new(result)
     }
 
-    /// Queues an append of `bytes`. From here on it runs to its end, also if the caller stops waiting.
+    /// Queues an append of `bytes`. From then on, the append runs to completion even if the caller stops waiting.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         let (reply, result) = AppendReply::new(acks, self.admitted);
         self.place.send(Message::Append(Append {

@@ -1,5 +1,5 @@
-//! Appends that wait for the high watermark: their records, or those of an earlier copy, are written but may not be
-//! replicated or synced.
+//! Tracks the appends that are waiting for the high watermark. Their records (for a duplicate, the original's records)
+//! are written, but may not be replicated or synced yet.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,10 @@ use tidegate_types::Offset;
 
 use crate::stored::append::{AppendReceipt, AppendReply};
 
-/// Appends that wait for the high watermark.
+/// Written appends that will be acknowledged once the high watermark has passed their records.
 #[derive(Debug, Default)]
 pub(super) struct PendingAcks {
-    /// In the order of their last offsets.
+    /// The appends awaiting acknowledgement, ordered by last offset.
     queue: VecDeque<(AppendReply, AppendReceipt)>,
 }
 
@@ -30,8 +30,8 @@ impl PendingAcks {
         }
     }
 
-    /// Fails the appends whose last record lies at or after `from`. If the log, which ends at `log_end`, has a part of
-    /// their records, they may still be replicated.
+    /// Fails the appends whose last record lies at or after `from`. An append with records below `log_end` gets an
+    /// unknown outcome instead of `error`, because those records may still be replicated.
     pub(super) fn fail(&mut self, from: Offset, log_end: Offset, error: &Error) {
         let first = self.queue.partition_point(|(_, receipt)| receipt.last_offset < from);
         for (reply, receipt) in self.queue.drain(first..) {

@@ -1,4 +1,4 @@
-//! The role of this node's copy of a partition.
+//! The role (leader or follower) that the metadata assigns to this node's replica of a partition.
 
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::{PartitionMove, Topic};
@@ -6,19 +6,19 @@ use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::peer::replication::LogEnds;
 
-/// The role that a partition has on this node from now on.
+/// The new role of this node's replica of a partition: leader, follower, or removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoleChange {
-    /// The partition accepts appends.
+    /// This node is the partition's leader, and accepts appends.
     Leading {
-        /// The leader epoch in which it does so.
+        /// The current leader epoch.
         epoch: LeaderEpoch,
     },
-    /// The partition copies the log of its leader.
+    /// This node is a follower, and replicates the leader's log.
     Following {
         /// The leader; `None` while the partition has none.
         leader: Option<NodeId>,
-        /// The epoch of that leader.
+        /// The current leader epoch.
         epoch: LeaderEpoch,
     },
     /// The partition is closed on this node, or was deleted.
@@ -26,7 +26,7 @@ pub enum RoleChange {
 }
 
 impl RoleChange {
-    /// The epoch in which the role begins; `None` if the partition was removed.
+    /// The leader epoch in which the replica becomes leader or follower; `None` if the partition was removed.
     pub fn epoch(self) -> Option<LeaderEpoch> {
         match self {
             Self::Leading { epoch } | Self::Following { epoch, .. } => Some(epoch),
@@ -34,15 +34,15 @@ impl RoleChange {
         }
     }
 
-    /// Whether the role comes after `other`. A partition that loses its leader keeps its epoch until the next one is
-    /// elected.
+    /// Whether this leadership change is newer than `other`. Epochs alone do not tell, because a partition that loses
+    /// its leader keeps its epoch until the next leader is elected.
     pub(crate) fn is_later_than(self, other: Self) -> bool {
         let order =
             |role: Self| (role.epoch().map(LeaderEpoch::get), matches!(role, Self::Following { leader: None, .. }));
         order(self) > order(other)
     }
 
-    /// The error of an append in this role. `None` if the partition accepts appends.
+    /// The error with which a replica that is not the leader rejects appends; `None` on the leader.
     pub(crate) fn refusal(self) -> Option<Error> {
         match self {
             Self::Leading { .. } => None,
@@ -52,7 +52,7 @@ impl RoleChange {
     }
 }
 
-/// What the metadata says about this node's copy of a partition.
+/// The role (leader or follower) and replica set that the metadata assigns to this node's replica of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) topic: TopicId,
@@ -64,9 +64,10 @@ pub(crate) struct Assignment {
     /// The high watermark moves only if this number of replicas is in sync, the leader included.
     pub(crate) in_sync_min: usize,
     pub(crate) partition_epoch: u32,
-    /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas.
+    /// Whether the leader must confirm its in-sync replicas to the controller before the high watermark can advance.
     pub(crate) is_unconfirmed: bool,
-    /// As [`tidegate_model::metadata::election::ElectionState::is_under_min_isr`].
+    /// Whether too few replicas are in sync, and too few eligible ones are online to change that soon; see
+    /// [`tidegate_model::metadata::election::ElectionState::is_under_min_isr`].
     pub(crate) is_under_min_isr: bool,
     /// Whether the controller could elect this replica without comparing its log with the others.
     pub(crate) is_trusted: bool,
@@ -74,13 +75,13 @@ pub(crate) struct Assignment {
 }
 
 impl Assignment {
-    /// The assignment of `node`; `None` if it has no copy of the partition.
+    /// Reads from the metadata whether `node` leads or follows a partition; `None` if it has no replica.
     pub(crate) fn of(topic: &Topic, partition: PartitionIndex, node: NodeId) -> Option<Self> {
         topic.partition(partition).filter(|state| state.replicas.contains(&node))?;
         Self::as_replica(topic, partition, node)
     }
 
-    /// The assignment of `node`, also if it is no replica any more; `None` if the partition does not exist.
+    /// Like `of`, but also for a `node` that is no longer a replica; `None` if the partition does not exist.
     pub(crate) fn as_replica(topic: &Topic, partition: PartitionIndex, node: NodeId) -> Option<Self> {
         let state = topic.partition(partition)?;
         let epoch = state.leader_epoch;
@@ -106,49 +107,49 @@ impl Assignment {
         })
     }
 
-    /// The running reassignment, if it has added the replica of `node`.
+    /// The id of the running reassignment, if that reassignment added the replica on `node`.
     pub(crate) fn added_by(&self, node: NodeId) -> Option<u64> {
         self.moving.as_ref().filter(|moving| !moving.origin.contains(&node)).map(|moving| moving.reassignment)
     }
 }
 
-/// What a partition has heard of another replica.
+/// A progress report from another replica of the partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ReplicaProgress {
-    /// A follower has reported its log to the leader of `epoch`.
+    /// A follower has reported its log's offsets to the leader of `epoch`.
     Follower { epoch: LeaderEpoch, follower: OnlineNode, report: FollowerReport },
     /// The leader of `epoch` has told a follower its offsets.
     Leader { epoch: LeaderEpoch, log_start: Offset, high_watermark: Offset },
 }
 
-/// What a follower says of its log.
+/// The state of a follower's log, as reported with a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FollowerReport {
     pub(super) ends: LogEnds,
-    /// It has deleted the records before this offset.
+    /// The follower has deleted the records before this offset.
     pub(super) log_start: u64,
-    /// Whether its disk has no space for records.
+    /// Whether the follower's disk is full.
     pub(super) is_full: bool,
-    /// As [`Assignment::added_by`], in the follower's metadata.
+    /// The id of the reassignment that added this follower, in its own metadata; see [`Assignment::added_by`].
     pub(super) added_by: Option<u64>,
 }
 
-/// A node during one period in which it is online.
+/// Identifies a node and one continuous period in which it is online, so that earlier reports can be told apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OnlineNode {
     pub(crate) node: NodeId,
-    /// The index of the metadata entry that has put it online.
+    /// The index of the metadata entry that put the node online.
     pub(crate) online_since: u64,
 }
 
 #[cfg(test)]
 impl Assignment {
-    /// A partition without other replicas.
+    /// Creates the assignment for the leader of a partition that has no other replicas.
     pub(crate) fn sole_leader(epoch: LeaderEpoch) -> Self {
         Self::all_in_sync(RoleChange::Leading { epoch }, &[])
     }
 
-    /// A partition whose other replicas are all in sync.
+    /// Creates an assignment in which all `others` are in-sync replicas.
     pub(crate) fn all_in_sync(role: RoleChange, others: &[NodeId]) -> Self {
         let in_sync = others.to_vec();
         let followers = others.to_vec();

@@ -1,8 +1,8 @@
-//! How often a busy node syncs its journal.
+//! Reduces how often a busy node syncs its journal.
 //!
-//! A sync takes as much processor time as two small requests. If many appends are under way, they wait for the
-//! processors anyway, and fewer syncs get them through sooner. With few appends a sync takes longer than the interval,
-//! so none is delayed.
+//! A sync takes as much CPU time as two small requests. When many appends are in flight, they are waiting for the CPU
+//! anyway, so syncing less often completes them sooner. With few appends in flight, a sync takes longer than the
+//! minimum interval between syncs, so nothing is delayed.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -12,15 +12,16 @@ use tidegate_storage::SyncObserver;
 use super::counts::Counts;
 use crate::limits::Limit;
 
-/// About half of the processor time that the smallest produce takes.
+/// How much each append in flight per CPU core adds to the minimum interval between syncs of the write-ahead log. For
+/// example, 40 appends on 4 cores give 160 µs. The value is about half the CPU time of the smallest produce request.
 const INTERVAL_PER_APPEND: Duration = Duration::from_micros(16);
 const INTERVAL_MAX: Duration = Duration::from_millis(1);
 
-/// Counts the node's syncs, and paces those of its journal.
+/// Counts the node's disk syncs, and spaces out the syncs of its write-ahead log to save CPU time under load.
 #[derive(Debug)]
 pub(crate) struct SyncPacing {
     pub(crate) counts: Counts,
-    /// The appends that the node's partitions have not answered yet.
+    /// Counts the unfinished appends of all partitions.
     pub(crate) appends: Limit,
     pub(crate) cores: NonZeroU32,
 }

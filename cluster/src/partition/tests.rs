@@ -1,4 +1,5 @@
-//! A partition without a node: its log is on a disk in memory, whose only thread a test can hold back.
+//! Tests a partition without a broker. Its log is on an in-memory disk with a single disk thread, which a test can
+//! block.
 
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};

@@ -1,4 +1,4 @@
-//! Removing a log's oldest records: on request, or because the topic's config no longer keeps them.
+//! Removes a log's oldest records, either on request (a trim) or through retention.
 //!
 //! The caller gets the result when the new start of the log is durable. The files are deleted later, because a file
 //! system may take long to free gigabytes.
@@ -17,8 +17,8 @@ use super::{Partition, PartitionOffsets};
 use crate::limits::{Limit, LimitKind, Permits};
 
 impl Partition {
-    /// Waits for the permits of a trim. A node runs one trim at a time, because the log starts of all partitions are in
-    /// one file. `trims` is the caller's share of that limit.
+    /// Waits for this partition's turn to delete its oldest records (a trim). A node runs one trim at a time, because
+    /// the log start offsets of all partitions are stored in one file. `trims` is the limit in which the caller queues.
     ///
     /// # Errors
     /// [`Error::Overloaded`] at the deadline.
@@ -30,7 +30,7 @@ impl Partition {
     }
 
     /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. Once
-    /// polled, the trim runs to its end, also if the caller stops waiting.
+    /// polled, the trim runs to its end, even if the caller stops waiting.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::LeaderUnavailable`] if the partition is closed;
@@ -50,11 +50,12 @@ impl Partition {
         self.remove_segments(trim, Duration::ZERO, permits).await
     }
 
-    /// As [`Partition::trim`] on a leader, and waits until the in-sync followers have removed the records too.
+    /// Deletes the records before `before` on the leader ([`Partition::trim`]), and waits until the in-sync followers
+    /// have deleted them too.
     ///
     /// # Errors
-    /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
-    /// [`TransactionError::Conflict`] beyond the last stable offset.
+    /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends first, because the next leader may still have the
+    /// records. [`TransactionError::Conflict`] if `before` is beyond the last stable offset.
     pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, permits: Permits) -> Result<Offset, Error> {
         let PartitionOffsets { role, high_watermark, last_stable, .. } = self.offsets();
         let mut offsets = self.watch();
@@ -73,8 +74,8 @@ impl Partition {
         if ended.is_ok_and(|now| now.role == role) { Ok(start) } else { Err(Error::WriteOutcomeUnknown) }
     }
 
-    /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. Once
-    /// polled, it runs to its end.
+    /// Applies the topic's retention settings. Returns once the removal is durable or has failed. Once polled, it runs
+    /// to completion.
     pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, permits: Permits) {
         let offsets = self.watch();
         let config = self.config.subscribe();
@@ -92,7 +93,7 @@ impl Partition {
         };
         match self.remove_segments(expire, delay, permits).await {
             Ok(()) | Err(Error::LeaderUnavailable) => {}
-            Err(error) => tracing::warn!(partition = %self.id, %error, "retention deletes nothing this time"),
+            Err(error) => tracing::warn!(partition = %self.id, %error, "retention failed; it will be retried"),
         }
     }
 
@@ -135,7 +136,8 @@ impl Partition {
     }
 }
 
-/// The offset to trim a log to: records above the high watermark, which no client could read, are never removed.
+/// Validates a request to delete the records before `before`, and returns the offset to trim to. An offset beyond the
+/// high watermark is rejected, because no client could have read those records.
 fn trim_target(before: u64, log_start: Offset, high_watermark: Offset) -> Result<Offset, Error> {
     let beyond = || Error::OffsetOutOfRange {
         requested: before,

@@ -1,7 +1,7 @@
-//! Appends that are written together. Records that arrived while the last write ran share as few batches as possible.
+//! Combines several appends into one write. Records that arrived during the previous write are merged into as few
+//! batches as possible.
 //!
-//! The records of one append are never split over several writes, and records without a producer never over several
-//! batches.
+//! An append is never split across writes, and an append without a producer id is never split across batches.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use tokio::sync::Notify;
 use super::counts::Counts;
 use crate::stored::append::{Append, AppendReceipt, AppendReply, Payload};
 
-/// The most bytes of one write, unless a single append is larger. That is enough for the disk's full speed, and does
+/// The maximum size of one write, unless a single append is larger. This is enough for full disk throughput, and does
 /// not delay later appends for long.
 const WRITE_BYTES_MAX: usize = 4 << 20;
 
-/// After a smaller write the next one waits for the sync: it would be too short to gain anything.
+/// The minimum size of a write whose sync may overlap with the next write. Overlapping a smaller write gains nothing.
 const OVERLAP_BYTES_MIN: usize = 64 << 10;
 
-/// Batches for the end of a log.
+/// The batches that one write appends to a log.
 #[derive(Debug)]
 pub(super) struct WriteBatch {
     config: TopicConfig,
@@ -34,9 +34,9 @@ pub(super) struct WriteBatch {
     end: Offset,
     bytes: usize,
     batches: Vec<RecordBatch>,
-    /// The batch that records without a producer are added to.
+    /// The open batch into which records without a producer id are merged, even if they come from different requests.
     shared: Option<BatchBuilder>,
-    /// Appends that are answered after the write, without waiting for a sync.
+    /// Appends that are acknowledged after the write, without waiting for a sync.
     unsynced_replies: Vec<(AppendReply, AppendReceipt)>,
 }
 
@@ -75,8 +75,9 @@ impl WriteBatch {
         self.start == self.end
     }
 
-    /// Whether `next` may be part of this write. Copied batches are written alone, because they may cover as many
-    /// offsets as a segment can.
+    /// Whether the append `next` fits into this write: the write is empty, or stays within `WRITE_BYTES_MAX`. Batches
+    /// that keep their offsets from another log are written alone, because they may cover as many offsets as a segment
+    /// can.
     pub(super) fn has_room(&self, next: &Append) -> bool {
         let is_copy = || {
             let required_offset = next.payload.as_ref().and_then(Payload::required_offset);
@@ -118,12 +119,12 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Adds an append that is answered after the write, without waiting for a sync.
+    /// Adds an append that is acknowledged after the write, without waiting for a sync.
     pub(super) fn reply_unsynced(&mut self, reply: AppendReply, receipt: AppendReceipt) {
         self.unsynced_replies.push((reply, receipt));
     }
 
-    /// Takes the appends that [`WriteBatch::run`] has not answered, because it failed.
+    /// Takes the appends that [`WriteBatch::run`] has not acknowledged, because it failed.
     pub(super) fn take_unanswered(&mut self) -> Vec<(AppendReply, AppendReceipt)> {
         std::mem::take(&mut self.unsynced_replies)
     }
@@ -132,7 +133,8 @@ impl WriteBatch {
         self.batches.extend(self.shared.take().map(BatchBuilder::finish));
     }
 
-    /// How the write and its sync run. If the next write may run during the sync, `synced` is notified after it.
+    /// Chooses which thread runs the write, and whether the next write may start during this write's disk sync. That
+    /// overlap requires at least `OVERLAP_BYTES_MIN` bytes, and a `synced` to notify after the sync.
     pub(super) fn mode(&self, log: &PartitionLog, synced: Option<&Arc<Notify>>) -> WriteMode {
         if self.config.compression.is_none() && log.is_quick_append(self.bytes as u64, self.end, self.epoch) {
             return WriteMode::Quick;
@@ -141,11 +143,11 @@ impl WriteBatch {
         synced.map_or(WriteMode::Plain, |synced| WriteMode::Overlapped(Box::new(move || synced.notify_one())))
     }
 
-    /// Writes the batches. Blocks: for a disk thread.
+    /// Writes the batches. This blocks, so call it on a disk thread.
     ///
     /// # Errors
-    /// [`Error::WriteOutcomeUnknown`] if the log takes no more writes since then: the records may be in it. Otherwise
-    /// nothing was written.
+    /// [`Error::WriteOutcomeUnknown`] if the failure left the log read-only, in which case the records may be in the
+    /// log. After any other error, nothing was written.
     pub(super) fn run(&mut self, log: &mut PartitionLog, counts: &Counts) -> Result<(), Error> {
         let was_writable = log.is_writable();
         let written = self.write(log, counts);
@@ -175,10 +177,10 @@ impl WriteBatch {
     }
 }
 
-const NO_OFFSETS: &str = "the partition has no offsets left";
+const NO_OFFSETS: &str = "cannot append: the partition has no offsets left below the largest possible offset";
 
-/// The bytes of the records in front of the queue that will share a batch, up to `max`. A batch is allocated once,
-/// because growing copies it.
+/// The total size, up to `max`, of the queued records that will be merged into one batch. It is used to allocate the
+/// batch once, because growing a batch copies it.
 fn bytes_to_share(queue: &VecDeque<Append>, max: usize) -> usize {
     let mut total = 0;
     for next in queue {
@@ -190,7 +192,7 @@ fn bytes_to_share(queue: &VecDeque<Append>, max: usize) -> usize {
     total
 }
 
-/// Compresses batches as the topic wants it, and gives them their time, offsets and epoch.
+/// Compresses batches with the topic's codec, and assigns their timestamp, offsets and leader epoch.
 fn sequence(
     batches: Vec<RecordBatch>,
     start: Offset,
@@ -200,13 +202,13 @@ fn sequence(
 ) -> Result<Vec<SequencedBatch>, Error> {
     let mut next = start;
     let mut sequenced = Vec::with_capacity(batches.len());
-    // A compressed batch from a client may be far larger when it is unpacked. Beyond this many bytes, batches keep
-    // their codec.
+    // A client's compressed batch may be far larger when decompressed. Beyond this many bytes, batches keep their
+    // codec.
     let mut decompressed_bytes_max = limits::BODY_BYTES_DEFAULT;
     for mut batch in batches {
         if let Some(codec) = config.compression {
             let recompressed = batch.recompress(codec, config.batch_bytes_max.min(decompressed_bytes_max));
-            batch = recompressed.map_err(|error| Error::Internal(format!("a batch was not compressed: {error}")))?;
+            batch = recompressed.map_err(|error| Error::Internal(format!("failed to compress a batch: {error}")))?;
         }
         decompressed_bytes_max = decompressed_bytes_max.saturating_sub(batch.len());
         if let Some(now) = append_time {

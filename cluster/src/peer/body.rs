@@ -1,5 +1,5 @@
-//! The body of an answer to another node. It can have ranges of log files, which a connection sends without reading
-//! them.
+//! The body of a response to another node. It can include ranges of log files, which the connection sends without
+//! reading them into memory.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use crate::stored::FileRanges;
 pub enum BodyPart {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// Stored batches in their files.
+    /// Record batches that are sent directly from their segment files.
     Files(FileRanges),
 }
 
@@ -34,7 +34,7 @@ impl PeerBody {
     /// Reads all parts into memory. Waits for the disk.
     ///
     /// # Errors
-    /// The system's, also if a file has become shorter.
+    /// An I/O error, including when a file has been truncated.
     pub fn read(self) -> io::Result<Bytes> {
         let mut all = Vec::new();
         for part in self.0 {

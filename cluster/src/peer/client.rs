@@ -1,4 +1,4 @@
-//! The client for calls to one other node.
+//! The client that sends requests to one other node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,34 +11,34 @@ use tidegate_types::NodeId;
 use super::message::{Kind, MessageError, NodeIdentity, PeerError, PeerRequest, PeerResponse, json};
 use super::{CallFailure, PeerAddress, Transport, Unreachable};
 
-/// Why a call failed.
+/// Why a request to another node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    #[error("it takes no peers")]
+    #[error("the node is not registered or has no peer listener")]
     NoAddress,
     #[error(transparent)]
     Unreachable(#[from] Unreachable),
-    #[error("no answer within {} ms", .after.as_millis())]
+    #[error("no response within {} ms", .after.as_millis())]
     Timeout { after: Duration },
     #[error("node {node_id}: {refused}")]
     Refused { node_id: NodeId, refused: PeerError },
-    #[error("another node than {node_id}, or another store of it, has answered")]
+    #[error("expected node {node_id}, but the response came from a different node or store")]
     Stranger { node_id: NodeId },
-    #[error("its answer: {0}")]
+    #[error("invalid response: {0}")]
     Message(#[from] MessageError),
-    #[error("its answer's body cannot be read: {0}")]
+    #[error("the response body cannot be read: {0}")]
     Body(String),
 }
 
-/// Calls one node.
+/// A client that sends requests to one other node of the cluster.
 #[derive(Debug, Clone)]
 pub struct PeerClient {
     pub transport: Arc<dyn Transport>,
-    /// This node.
+    /// This node's identity, which every request carries as its sender.
     pub from: NodeIdentity,
-    /// The node that is called, with the store that it must have.
+    /// The target node, with the store id that it is expected to have.
     pub to: NodeIdentity,
-    /// The address of that node; `None` if it accepts no peers.
+    /// The target node's peer address; `None` if it has no peer listener.
     pub address: Option<String>,
 }
 
@@ -63,7 +63,7 @@ impl PeerClient {
         read(&self.call(kind, json(body), timeout).await?)
     }
 
-    /// Calls whichever node is at the address, with JSON in both bodies. Returns that node too.
+    /// Sends a JSON request to whichever node is at the address. Returns that node's identity and its JSON response.
     pub async fn call_any<T: DeserializeOwned>(
         &self,
         kind: Kind,

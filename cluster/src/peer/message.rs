@@ -1,13 +1,13 @@
-//! The encoding of calls between nodes: a small JSON head that both versions of a rolling upgrade can read, and a body
-//! whose format depends on the kind of call.
+//! The wire format of messages between nodes. A message has a small JSON head, which both releases in a rolling upgrade
+//! can read, and a body whose format depends on the kind of request.
 //!
 //! ```text
 //!   version (1 byte, = 2) │ length of the head (4, big-endian) │ head (JSON) │ body
 //! ```
 //!
-//! Unknown fields are ignored. An unknown kind of call is answered with [`PeerError::UnknownKind`]. Each head names the
-//! caller and the called node, each with the id of its store: a node whose store was emptied or replaced counts as
-//! another node.
+//! Unknown fields are ignored. An unknown kind of request is rejected with [`PeerError::UnknownKind`]. The head
+//! identifies the sender and the receiver by node id and store id, so a node whose store was emptied or replaced counts
+//! as a different node.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -20,31 +20,30 @@ use uuid::Uuid;
 /// Development builds used version 1. They also claim to support cluster version 1, by which they mean other rules, so
 /// they must be refused before they can join.
 pub const VERSION: u8 = 2;
-/// A head has only a few ids, so a longer one is damaged.
+/// The maximum size of a message's JSON header. A header contains only a few ids, so a longer one must be damaged.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const PREFIX_BYTES: usize = 1 + 4;
 
 /// Why a message cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// The message is shorter than its head says.
-    #[error("the message is cut short")]
+    /// The message is shorter than its length field says.
+    #[error("the message from another node is truncated")]
     Truncated,
     /// The message has an unknown version.
     #[error("the message is of version {0}; this node speaks version {VERSION}")]
     Version(u8),
-    /// The head is longer than any head can be, in bytes.
-    #[error("a head of {0} bytes is too long")]
+    /// The length of the message's JSON header, given in bytes, exceeds the maximum.
+    #[error("cannot decode another node's message: its header of {0} bytes is too long")]
     HeadTooLong(usize),
-    /// The head is malformed.
-    #[error("the head cannot be read: {0}")]
+    /// The message's JSON header is malformed.
+    #[error("the header of another node's message cannot be read: {0}")]
     Head(String),
 }
 
-/// A node with its store.
+/// Identifies a node by its node id and the id of its on-disk store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
-    /// The id of the node.
     pub node_id: NodeId,
     /// The id of the store that the call concerns: the metadata store for Raft's calls, the data directory for calls
     /// about partitions.
@@ -52,18 +51,18 @@ pub struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// The receiver of a call that any node may answer. `node_id` is the node that is expected at the address, if one
-    /// is.
+    /// A wildcard receiver, for a request that any node may handle. `node_id` is the node expected at the address, if
+    /// known.
     pub fn any(node_id: Option<NodeId>) -> Self {
         Self { node_id: node_id.unwrap_or(NodeId::new(u64::MAX)), store_id: Uuid::nil() }
     }
 }
 
-/// The kind of a call.
+/// The type of a request between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// A voter of the metadata quorum asks whether it would get a vote. Nothing changes by it.
+    /// A voter of the metadata quorum asks whether it would get a vote. This changes no state.
     RaftPreVote,
     /// A candidate of the metadata quorum asks for a vote.
     RaftVote,
@@ -71,21 +70,22 @@ pub enum Kind {
     RaftAppend,
     /// The leader of the metadata quorum sends a part of a snapshot.
     RaftSnapshot,
-    /// The leader of the metadata quorum says that it is alive. The answer waits for no disk.
+    /// The leader of the metadata quorum signals that it is alive. The response does not wait for the disk.
     RaftKeepAlive,
-    /// A member asks the leader of the metadata quorum for the index of the last committed entry.
+    /// A read barrier: a node asks the metadata quorum's leader for the index of the last committed entry, so that it
+    /// can wait until its own metadata is current.
     Barrier,
-    /// A member asks another one for the version of its metadata.
+    /// A node asks another node for its metadata version, to renew the lease that allows it to serve clients.
     NodeLease,
-    /// A member passes a command to the leader of the metadata quorum.
+    /// A node submits a metadata change to the leader of the metadata quorum.
     Propose,
-    /// A node asks who is at an address.
+    /// A node asks for the identity of the node that listens at an address.
     Hello,
     /// A node asks to be a member of the cluster.
     Join,
-    /// A member tells the controller that it is alive.
+    /// A node tells the controller that it is alive.
     Heartbeat,
-    /// A member passes an operator's change of the members to the controller.
+    /// A node forwards an operator's request to add, remove or replace a node to the controller.
     ChangeMembers,
     /// A node asks for records of the partitions that it follows and that the called node leads.
     Replicate,
@@ -95,11 +95,11 @@ pub enum Kind {
     Group,
     /// A node calls the coordinator of transactions.
     Transaction,
-    /// A member asks the controller how far the members have copied the metadata.
+    /// A node asks the controller how far each node has replicated the metadata log.
     Progress,
     /// A node calls the coordinator of queues.
     Queue,
-    /// A kind that only newer versions know.
+    /// A request type that only newer releases know.
     #[serde(other)]
     Unknown,
 }
@@ -107,7 +107,6 @@ pub enum Kind {
 /// A request to another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerRequest {
-    /// The kind of call.
     pub kind: Kind,
     /// The node that calls.
     pub from: NodeIdentity,
@@ -117,36 +116,37 @@ pub struct PeerRequest {
     pub body: Bytes,
 }
 
-/// Why a node refused a call. The call has changed nothing.
+/// Why a node rejected another node's request. The request had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerError {
     /// The request names another node, or a store that this node no longer has.
-    #[error("another node or store was meant")]
+    #[error("the request is addressed to a different node or store")]
     NotMe,
-    /// The caller's store is not the one that the metadata has for the caller.
+    /// The sender's store id differs from the id in the metadata, because its data was emptied or replaced.
     #[error(
-        "the caller's store is not the one that the cluster knows: it was emptied or replaced, and the node must be replaced too"
+        "the caller's store is not the one that the cluster knows: the node is not a member, or its store was \
+         emptied or replaced and the node must be replaced too, with `tidegate cluster replace NODE`"
     )]
     UnknownStore,
-    /// The session is over, or the called node does not know the caller as online.
-    #[error("the session is not the current one")]
+    /// The replication session has been superseded, or the receiver's metadata does not show the sender as online.
+    #[error("the replication session is stale, the sending node is not online, or the receiving node is stopping")]
     OldSession,
     /// The kind of call is unknown.
-    #[error("the kind of call is not known")]
+    #[error("unknown request kind; the receiving node may run an older release")]
     UnknownKind,
     /// The body is malformed.
-    #[error("the body cannot be read: {0}")]
+    #[error("the receiving node rejected the request, because the body cannot be read: {0}")]
     Malformed(String),
     /// The node is stopping, or its store has failed.
-    #[error("the node does not work: {0}")]
+    #[error("the node is stopping or has failed: {0}")]
     Stopped(String),
 }
 
 /// The response to a [`PeerRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerResponse {
-    /// The node that answers.
+    /// The responding node.
     pub from: NodeIdentity,
     /// The body, whose format depends on the kind, or why the call was refused.
     pub result: Result<Bytes, PeerError>,
@@ -201,7 +201,7 @@ impl PeerResponse {
     }
 }
 
-/// Encodes a body.
+/// Encodes a value as the JSON body of a request or response.
 pub fn json<T: Serialize>(value: &T) -> Bytes {
     match serde_json::to_vec(value) {
         Ok(bytes) => bytes.into(),
@@ -214,7 +214,7 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     serde_json::from_slice(body).map_err(|error| PeerError::Malformed(error.to_string()))
 }
 
-/// Joins a head and a body. Bodies that have a head of their own are encoded with this function too.
+/// Encodes a message from a JSON header and a body. Bodies with a header of their own are encoded this way too.
 pub fn frame<T: Serialize>(head: &T, body: &[u8]) -> Bytes {
     let head = json(head);
     let mut message = BytesMut::with_capacity(PREFIX_BYTES + head.len() + body.len());
@@ -225,7 +225,7 @@ pub fn frame<T: Serialize>(head: &T, body: &[u8]) -> Bytes {
     message.freeze()
 }
 
-/// Splits a message of [`frame`] into its head and its body.
+/// Splits a message that [`frame`] encoded into its JSON header and its body.
 pub fn unframe<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes), MessageError> {
     let version = *message.first().ok_or(MessageError::Truncated)?;
     if version != VERSION {
@@ -267,8 +267,8 @@ mod tests {
             Err(PeerError::NotMe),
             Err(PeerError::Malformed("so".to_owned())),
         ] {
-            let answer = PeerResponse { from: node(2), result };
-            assert_eq!(PeerResponse::decode(&answer.encode()), Ok(answer));
+            let response = PeerResponse { from: node(2), result };
+            assert_eq!(PeerResponse::decode(&response.encode()), Ok(response));
         }
     }
 

@@ -1,5 +1,5 @@
-//! Calls between the nodes of a cluster: their encoding ([`message`]), their client, and the [`Transport`] that carries
-//! them.
+//! Communication between the nodes of a cluster: the wire format ([`message`]), the client, and the [`Transport`] that
+//! carries the requests.
 
 pub mod body;
 pub mod client;
@@ -15,36 +15,35 @@ use tidegate_types::NodeId;
 /// The address of a node for its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerAddress {
-    /// The node. Each message names it too.
+    /// The node expected at this address. Every message also carries this id.
     pub node_id: NodeId,
-    /// `host:port`.
+    /// The `host:port` of the node's peer listener.
     pub address: String,
-    /// Whether the call is made for a client. There can be thousands of those at once, and they must not delay the
-    /// cluster's own.
+    /// Whether the request is forwarded for a client. There can be thousands of these at once, and they must not delay
+    /// the cluster's internal requests.
     pub is_for_client: bool,
 }
 
-/// A call without an answer.
+/// The error for a peer request that got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Unreachable {
     /// The node that was called.
     pub node_id: NodeId,
-    /// How far the call has come.
+    /// The stage at which the request failed.
     pub failure: CallFailure,
-    /// The cause.
     pub reason: String,
 }
 
-/// How far a call without an answer has come.
+/// The stage at which a peer request failed, which tells whether it may have had an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallFailure {
     /// Nothing listens at the address. The request was not sent.
     Refused,
-    /// The program at the address is no node, has another secret, or has no message version in common. The request was
-    /// not sent.
+    /// The program at the address is not a node, has a different secret, or supports no common message version. The
+    /// request was not sent.
     Rejected,
-    /// No connection was made, for another reason. The request was not sent.
+    /// Connecting failed for a reason other than `Refused` or `Rejected`. The request was not sent.
     NotConnected,
     /// The connection broke. The node may have carried out the request.
     Broken,
@@ -54,10 +53,11 @@ pub enum CallFailure {
 ///
 /// Calls to the same node may overtake each other. The caller limits the time. Dropping the future cancels the call.
 pub trait Transport: Send + Sync + fmt::Debug {
-    /// Makes one call.
+    /// Sends one request and returns its response.
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>>;
 
-    /// Drops the connections to an address at which another node has answered. The next call resolves its name again.
+    /// Drops the connections to an address at which an unexpected node has responded. The next request resolves the
+    /// host name again.
     fn disconnect(&self, _from: &PeerAddress) {}
 }
 
@@ -70,7 +70,7 @@ impl Transport for NoPeers {
         let error = Unreachable {
             node_id: to.node_id,
             failure: CallFailure::NotConnected,
-            reason: "this node takes no peers".to_owned(),
+            reason: "this node has no peer listener".to_owned(),
         };
         Box::pin(std::future::ready(Err(error)))
     }

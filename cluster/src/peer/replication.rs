@@ -1,10 +1,11 @@
-//! The calls with which a follower copies the log of a partition's leader.
+//! The replication protocol, with which a follower copies the log of a partition's leader.
 //!
-//! All calls from one node to another share a session. An [`Exchange`] carries the new calls, and returns the results
-//! that are ready. The leader keeps a fetch until it has something to tell, so idle partitions cost no messages.
+//! A call is a request about one partition. All calls from one node to another share a session. An [`Exchange`] carries
+//! the new calls, and its response returns the results that are ready. The leader keeps a fetch waiting until it has
+//! something new, so idle partitions cause no messages.
 //!
-//! The follower grants credit for batches, so it never has to wait for memory when a response arrives. Results without
-//! batches need no credit.
+//! For flow control, the follower grants credit, the number of batch bytes that the leader may send. The follower
+//! therefore never waits for memory when a response arrives. Results without batches need no credit.
 //!
 //! A request is JSON. A response has a JSON head, followed by the stored batches of its results.
 
@@ -16,14 +17,15 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 /// The maximum size of the batches in one response, in bytes. One batch may be larger.
 pub(crate) const FETCH_BYTES_MAX: usize = 1 << 20;
 
-/// The longest time for which a leader without results holds an exchange.
+/// How long the leader holds a follower's replication request when it has nothing to return.
 pub(crate) const EXCHANGE_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The most calls in an exchange, and the most results in its response.
+/// The maximum number of partition requests in one replication request, and of results in its response.
 pub(crate) const EXCHANGE_CALLS_MAX: usize = 256;
 
-/// Whom batches are for. Each kind has its own credit and its own part of a response, so that a backlog delays no
-/// acknowledgement, and new records do not keep a replica from catching up.
+/// Whether batches go to an in-sync replica or to a replica that is catching up. Each class has its own flow-control
+/// window and its own part of a response, so a backlog does not delay acknowledgements, and new records do not keep a
+/// replica from catching up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Traffic {
@@ -35,7 +37,7 @@ pub(crate) enum Traffic {
 impl Traffic {
     pub(crate) const ALL: [Self; 2] = [Self::InSync, Self::CatchUp];
 
-    /// A response gets no more batches of this kind when they have this size, in bytes.
+    /// Once a response has this many bytes of this traffic class, no more of its batches are added.
     pub(crate) const fn response_bytes_max(self) -> usize {
         match self {
             Self::InSync => 8 << 20,
@@ -47,46 +49,47 @@ impl Traffic {
 /// A value for each [`Traffic`], in the order of its variants.
 pub(crate) type ByTraffic<T> = [T; Traffic::ALL.len()];
 
-/// One request of a session.
+/// One replication request from a follower node to a leader node. It bundles the requests for many partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     pub(crate) session: SessionId,
-    /// The new calls, each with a number that its result repeats. A call replaces an earlier one for the same
-    /// partition.
+    /// The new per-partition requests, each with a correlation id that its result repeats. A request replaces an
+    /// earlier one for the same partition.
     pub(crate) calls: Vec<(u64, ReplicaRequest)>,
     pub(crate) credit: ByTraffic<Credit>,
 }
 
-/// The batches that a follower accepts, in bytes.
+/// Flow-control credit: how many bytes of batches the follower can accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Credit {
-    /// What it has received in the whole session. A leader that has restarted continues to count from here.
+    /// The bytes that the follower has received in this session. A restarted leader resumes counting from here.
     pub(crate) received: u64,
-    /// What the leader may send after that.
+    /// The bytes that the leader may send beyond `received`.
     pub(crate) window: u64,
 }
 
-/// A session. A greater one replaces a smaller one with all its calls.
+/// Identifies a replication session. A session with a greater id replaces the previous session and all its calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SessionId {
-    /// The index of the metadata entry that has put the follower's node online. The leader must know the same one.
+    /// The index of the metadata entry that put the follower's node online. It must match the leader's metadata.
     pub(crate) online_since: u64,
-    /// Rises after each exchange that has failed.
+    /// A counter that the follower increments to start a new session after a replication request has failed.
     pub(crate) number: u64,
 }
 
-/// The result of one call.
+/// The result for one partition within the leader's response to a replication request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CallResult {
     pub(crate) call: u64,
     pub(crate) response: ReplicaResponse,
-    /// The size of its batches.
+    /// The size of this result's batches.
     pub(crate) bytes: usize,
-    /// The credit that they have used.
+    /// Whether the batches count against the flow-control window for in-sync replicas or the window for lagging
+    /// replicas.
     pub(crate) traffic: Traffic,
 }
 
-/// A request to the leader of a partition.
+/// A follower's request to the leader about one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaRequest {
     pub(crate) topic: TopicId,
@@ -99,7 +102,7 @@ pub(crate) struct ReplicaRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ReplicaCall {
-    /// Asks where the records of an epoch end in the leader's log.
+    /// Asks for the end offset of a leader epoch in the leader's log, like Kafka's `OffsetForLeaderEpoch`.
     EpochEnd { epoch: LeaderEpoch },
     /// Asks for the batches from `log_end` on, and reports how much of the follower's log is synced.
     Fetch {
@@ -111,7 +114,7 @@ pub(crate) enum ReplicaCall {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         added_by: Option<u64>,
     },
-    /// Asks for the leader's idempotency keys and producers.
+    /// Asks for the leader's idempotency keys and producer state.
     Producers,
 }
 
@@ -119,26 +122,26 @@ pub(crate) enum ReplicaCall {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FollowerProblem {
-    /// Its disk has no space. The leader answers at once, without batches.
+    /// The follower's disk is full. The leader responds immediately, without batches.
     DiskFull,
-    /// They were damaged. The leader verifies the next ones before it sends them.
+    /// The batches were damaged. The leader verifies the next batches before it sends them.
     BadBatch,
     /// A cause that only newer versions know.
     #[serde(other)]
     Unknown,
 }
 
-/// The offsets that the leader has last told the follower. A fetch is also answered when they have moved.
+/// The leader's offsets as last reported to the follower. A waiting fetch also returns when they change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownOffsets {
     pub(crate) log_start: u64,
     pub(crate) high_watermark: u64,
 }
 
-/// The ends of a replica's log.
+/// How far a replica's log is written, and how far it is synced to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogEnds {
-    /// The next offset.
+    /// The offset that the next record in the replica's log will get.
     #[serde(deserialize_with = "offset")]
     pub(crate) log_end: Offset,
     /// All records below this offset are on the replica's disk.
@@ -146,12 +149,12 @@ pub(crate) struct LogEnds {
     pub(crate) synced_end: Offset,
 }
 
-/// The head of the response to a [`ReplicaRequest`].
+/// The leader's response to a [`ReplicaRequest`], without the record batches that may follow it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ReplicaResponse {
-    /// The largest epoch of the leader's log that is not larger than the requested one, and the offset behind its last
-    /// record.
+    /// The latest epoch in the leader's log that does not exceed the requested epoch, and its end offset. The follower
+    /// uses them to truncate its log, as with Kafka's `OffsetForLeaderEpoch`.
     EpochEnd {
         epoch: LeaderEpoch,
         #[serde(deserialize_with = "offset")]
@@ -163,20 +166,20 @@ pub(crate) enum ReplicaResponse {
         log_start: Offset,
         #[serde(deserialize_with = "offset")]
         high_watermark: Offset,
-        /// The time since the last append to their segment, in ms. It is 0 for batches that are not acknowledged yet.
+        /// The time since the last append to the batches' segment, in ms. It is 0 for unacknowledged batches.
         #[serde(default, skip_serializing_if = "is_zero")]
         age_ms: u64,
     },
-    /// The state of the producers follows, or nothing if the leader's batches tell all of it.
+    /// The producer state follows. It is empty if the follower can rebuild all of it from the leader's batches.
     Producers,
-    /// The leader no longer has the requested records.
+    /// The requested offset is below the leader's log start offset.
     Trimmed {
         #[serde(deserialize_with = "offset")]
         log_start: Offset,
     },
     /// The called node does not lead the partition in the requested epoch.
     NotLeading,
-    /// The leader cannot use its log.
+    /// The leader could not serve the request because of an error in its own log.
     Failed,
 }
 

@@ -1,4 +1,4 @@
-//! Gives the open partitions the roles and configs of the metadata.
+//! Applies role and config changes from the metadata to the open partitions.
 //!
 //! A failover waits for this, so it never waits for the disk. Opening and closing logs is the work of
 //! [`reconcile`](super::reconcile), which may be several versions of the metadata behind.
@@ -23,7 +23,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Passes on changed roles and configs. Deleted topics leave the map, so that no request finds their logs.
+    /// Applies leadership and config changes to the open partitions. Deleted topics are removed from the registry, so
+    /// that no request finds their logs.
     pub(super) async fn assign(&self, published: &VersionedImage) {
         let mut deleted = self.deleted.lock().await;
         let before = self.topics.load_full();
@@ -36,7 +37,7 @@ impl PartitionRegistry {
             }
         }
 
-        // Small topics come first, so that their failover does not wait for that of a large one.
+        // Small topics come first, so that their failover does not wait behind a large topic.
         let mut topics = Vec::from_iter(image.topics.values());
         topics.sort_by_key(|topic| topic.partition_count());
 
@@ -57,8 +58,8 @@ impl PartitionRegistry {
         self.assigned.send_replace(published.version);
     }
 
-    /// Adds slots, or replaces them. Each has the role that its topic had when it was opened, and gets the present one.
-    /// The caller holds `changing`.
+    /// Adds newly opened partitions to the registry, replacing existing entries, and applies any leadership change that
+    /// happened while they were being opened. The caller must hold the `changing` lock.
     pub(super) async fn insert(&self, opened: Vec<TopicSlots>) {
         let mut deleted = self.deleted.lock().await;
         let mut topics = OpenTopics::clone(&self.topics.load());
@@ -78,8 +79,8 @@ impl PartitionRegistry {
         self.version.send_modify(|_| ());
     }
 
-    /// Takes those of the `moved` slots out of the map that the metadata has not given back meanwhile. The caller holds
-    /// `changing`.
+    /// Removes the replicas that were reassigned to other nodes (`moved`) from the registry, and returns them. A
+    /// replica that has since been assigned back to this node stays. The caller must hold the `changing` lock.
     pub(super) async fn take_moved(&self, topic: TopicId, moved: &Slots) -> Slots {
         let _deleted = self.deleted.lock().await;
         let mut topics = OpenTopics::clone(&self.topics.load());
@@ -93,7 +94,7 @@ impl PartitionRegistry {
         taken
     }
 
-    /// The role of this node's copy of a partition; `None` if it has no copy.
+    /// Whether this node leads or follows a partition, and with which other replicas; `None` if it has no replica.
     pub(super) fn assignment(&self, topic: &Topic, index: PartitionIndex) -> Option<Assignment> {
         Assignment::of(topic, index, self.config.node_id)
     }
@@ -107,13 +108,14 @@ impl PartitionRegistry {
         self.is_replica(&open.topic, index) && !open.slots.contains_key(&index)
     }
 
-    /// Waits until the open partitions have been told the roles of metadata `version` or a later one.
+    /// Waits until the open partitions have been sent the leadership changes of metadata `version` or a later version.
     pub(super) async fn wait_for_assignments(&self, version: u64) {
-        // An error is impossible: the sender belongs to `self`.
+        // This cannot fail, because the sender is owned by `self`.
         let _ = self.assigned.subscribe().wait_for(|current| *current >= version).await;
     }
 
-    /// Waits until a partition is as the present metadata says. Only a replica that is not open yet waits for the disk.
+    /// Waits until a partition reflects the current metadata. This waits for the disk only if the replica is not open
+    /// yet.
     pub(crate) async fn wait_for_partition(&self, id: &TopicPartition) {
         let VersionedImage { version, image } = self.metadata.borrow().clone();
         self.wait_for_assignments(version).await;
@@ -124,14 +126,14 @@ impl PartitionRegistry {
         }
     }
 
-    /// Waits until one replica is open, or until all logs are those of metadata `version`.
+    /// Waits until the given replica is open, or until the node has opened and closed all logs for metadata `version`.
     pub(super) async fn wait_for_replica(&self, (topic, index): PartitionId, version: u64) {
         let is_done = |current: &u64| *current >= version || self.replica(topic, index).is_some();
-        // An error is impossible: the sender belongs to `self`.
+        // This cannot fail, because the sender is owned by `self`.
         let _ = self.version.subscribe().wait_for(is_done).await;
     }
 
-    /// Tells partitions what has changed from `before` to `now`.
+    /// Sends a topic's open partitions the leadership and config changes between its metadata `before` and `now`.
     async fn update(&self, slots: &Slots, before: &Topic, now: &Topic) {
         let has_new_config = before.config != now.config;
         for (index, partition) in slots.iter().filter_map(|(index, slot)| Some((*index, slot.partition()?))) {
@@ -159,7 +161,7 @@ impl PartitionRegistry {
         })
     }
 
-    /// The caller holds `deleted`.
+    /// Replaces the map of open topics. The caller must hold the `deleted` lock.
     fn publish(&self, topics: OpenTopics) {
         self.topics.store(Arc::new(topics));
         self.context.role_changes.send_modify(|changes| *changes += 1);

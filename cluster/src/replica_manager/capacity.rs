@@ -1,4 +1,5 @@
-//! The limit on the number of partitions. Each partition keeps a file open, and connections need open files too.
+//! Limits the number of partitions per node, because each partition keeps a file open and connections need file
+//! descriptors too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +12,12 @@ use tidegate_types::NodeId;
 
 use super::registry::PartitionRegistry;
 
-/// The replicas on one node.
+/// The number of replicas on one node, used to enforce its partition limits.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaCounts {
     total: usize,
-    /// Without those of internal topics. Topics without an owner count for [`Principal::ANONYMOUS`].
+    /// The number of replicas per topic owner, excluding internal topics. Topics without an owner are counted under
+    /// [`Principal::ANONYMOUS`].
     pub(crate) by_owner: BTreeMap<Principal, usize>,
 }
 
@@ -32,7 +34,7 @@ impl ReplicaCounts {
         counts
     }
 
-    /// The replicas that an owner may have, if the node takes `most`.
+    /// The maximum number of replicas that one user's topics may have on a node that allows `most` replicas in total.
     pub(crate) fn limit(&self, owner: &Principal, most: usize) -> usize {
         user_limit(self.of(owner), most.saturating_sub(self.total))
     }
@@ -42,7 +44,8 @@ impl ReplicaCounts {
     }
 }
 
-/// Replicas that count towards the limits although the metadata may not list them yet. Dropping the value ends that.
+/// A reservation for new replicas, which count against the limits before the metadata lists them. Dropping it releases
+/// the reservation.
 #[derive(Debug)]
 #[must_use = "the partitions count only as long as this value lives"]
 pub(crate) struct PlannedPartitions<'r> {
@@ -62,11 +65,11 @@ impl Drop for PlannedPartitions<'_> {
 }
 
 impl PartitionRegistry {
-    /// Reserves capacity for new partitions with these replicas. `limits` has the most partitions of each node. Keep
-    /// the result until the metadata lists them.
+    /// Reserves capacity for new partitions with these replicas. `limits` gives each node's maximum number of
+    /// partitions. Keep the result until the metadata lists the partitions.
     ///
     /// # Errors
-    /// [`Error::TooManyPartitions`]; [`Error::Invalid`] if `owner` would have more than its share of a node.
+    /// [`Error::TooManyPartitions`]; [`Error::Invalid`] if `owner` would exceed its per-user limit on a node.
     pub(crate) fn plan_partitions(
         &self,
         assignments: &[Vec<NodeId>],
@@ -91,8 +94,10 @@ impl PartitionRegistry {
             if let Some(owner) =
                 owner.filter(|owner| listed.of(owner) + own_under_way + count > listed.limit(owner, most))
             {
-                let detail =
-                    format!("the topics of one user may have {} partitions on node {node}", listed.limit(owner, most));
+                let detail = format!(
+                    "the topics of one user may have {} partitions on node {node}; request fewer, or delete a topic",
+                    listed.limit(owner, most)
+                );
                 return Err(Error::Invalid(vec![Violation {
                     pointer: "/partitions".to_owned(),
                     code: "too-many",

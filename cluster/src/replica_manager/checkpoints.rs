@@ -9,7 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::registry::{PartitionRegistry, Slot};
 
-/// The offsets that the checkpoint files hold.
+/// The recovery points and high watermarks that are saved in the checkpoint files.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct SavedOffsets {
     /// The end of the synced part of each log: the next start need not check the records below it.
@@ -32,7 +32,8 @@ impl PartitionRegistry {
     /// The current offsets of all open partitions.
     pub(crate) fn current_offsets(&self) -> SavedOffsets {
         let topics = self.topics.load();
-        // Until a loss is reported, only the saved high watermark shows it to the next start.
+        // Until lost records are reported to the controller, keep the saved high watermark, because only it would
+        // reveal the loss after another restart.
         let has_reported_losses = self.unreported_losses().is_none();
 
         let mut current = SavedOffsets::default();
@@ -46,14 +47,14 @@ impl PartitionRegistry {
         current
     }
 
-    /// Waits for the checkpoint that is being written. Later ones have no entry for a partition that has left the map,
-    /// so a new log of the same name cannot find the offsets of the old one.
+    /// Waits for any checkpoint that is being written. Later checkpoints omit partitions that were removed from the
+    /// map, so a new log with the same name cannot inherit the old log's offsets.
     pub(super) async fn until_checkpoint_is_written(&self) {
         drop(self.writing_checkpoint.lock().await);
     }
 
-    /// Writes the files whose content has changed since `saved`. Returns what they hold now, or nothing if a write
-    /// failed.
+    /// Rewrites the checkpoint files whose offsets differ from `saved`. Returns the offsets now on disk, or an empty
+    /// set if a write failed.
     async fn write_checkpoint(&self, saved: SavedOffsets) -> SavedOffsets {
         let _writing = self.writing_checkpoint.lock().await;
         let current = self.current_offsets();
@@ -69,7 +70,7 @@ impl PartitionRegistry {
         };
         let written = run_blocking(write).await;
         written.unwrap_or_else(|_| Ok(SavedOffsets::default())).unwrap_or_else(|error| {
-            tracing::warn!(%error, "how far the logs are was not noted");
+            tracing::warn!(%error, "failed to save the recovery points and high watermarks");
             SavedOffsets::default()
         })
     }

@@ -1,4 +1,4 @@
-//! Compaction: runs over one log after the other, the one with the largest uncompacted share first.
+//! Selects the logs to compact and compacts them one at a time, starting with the highest uncompacted ratio.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ impl Candidate {
 }
 
 impl PartitionRegistry {
-    /// Seals the active segments that have reached `max.compaction.lag.ms`. In a quiet partition, no append does that.
+    /// Rolls the active segments that have reached `max.compaction.lag.ms`, so that they can be compacted. This is
+    /// needed for idle partitions, where no append triggers the roll.
     pub(crate) async fn seal_overdue_segments(&self) {
         for (topic, partition) in self.all_open() {
             if topic.config.cleanup_policy.compact
@@ -40,10 +41,11 @@ impl PartitionRegistry {
         }
     }
 
-    /// The logs that need compaction: first those that have reached `max.compaction.lag.ms`, then by their uncompacted
-    /// share.
+    /// The logs that are due for compaction according to their topics' configs. Logs that have reached
+    /// `max.compaction.lag.ms`, or are due only for their expired tombstones, come first. The rest are ordered by their
+    /// uncompacted ratio, highest first.
     pub(crate) fn compaction_candidates(&self) -> Vec<Candidate> {
-        // An interrupted restore compares the last batch with that of its backup.
+        // Skip topics that are being restored, because a resumed restore compares the log's last batch with the backup.
         let compacted = self
             .all_open()
             .into_iter()
@@ -71,8 +73,8 @@ impl PartitionRegistry {
         dirty.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
-    /// Compacts one log, and keeps its tombstones from `tombstones_from` on. `announce` is that of
-    /// [`Partition::compact`].
+    /// Compacts one log, keeping the tombstones at or after `tombstones_from`. See [`Partition::compact`] for
+    /// `announce`.
     pub(crate) async fn compact<F: Future<Output = bool>>(
         &self,
         candidate: &Candidate,
@@ -87,7 +89,8 @@ impl PartitionRegistry {
             return;
         };
 
-        // If the time is in doubt, a tombstone stays from the latest time on, and expires by the earliest.
+        // If the time is uncertain, a tombstone's retention starts at the upper bound, and its expiry is checked
+        // against the lower bound.
         let TimeBounds { earliest, latest } = self.context.clock.bounds();
         let delete_retention_ms = topic.config.delete_retention_ms.saturating_add(latest.millis() - earliest.millis());
         let run = CompactionRun {
@@ -119,10 +122,10 @@ impl PartitionRegistry {
             }
             Ok(CompactionResult::Cancelled) => tracing::debug!(%partition, "the compaction was cancelled"),
             Err(CompactionFailure { error, is_transient: true }) => {
-                tracing::warn!(%partition, %error, "not compacted; it is tried again")
+                tracing::warn!(%partition, %error, "compaction failed; it will be retried")
             }
             Err(CompactionFailure { error, is_transient: false }) => {
-                tracing::error!(%partition, %error, "not compacted any more until the node is restarted");
+                tracing::error!(%partition, %error, "compaction failed and is disabled until the node restarts");
                 self.faults.reporter(topic.id, partition.clone()).raise(FaultKind::CompactionFailed, error.to_string());
                 if !candidate.partition.offsets().is_sole_replica() {
                     candidate.partition.note_damage(&error.into());

@@ -1,4 +1,4 @@
-//! The health of this node: the faults of its partitions, and the free space on its disk.
+//! Monitors this node's health: the faults of its partitions, and the free space on its disk.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::partition::RoleChange;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PartitionRegistry {
-    /// The faults of this node, and those that the metadata shows.
+    /// This node's faults, and the faults that are visible in the metadata.
     pub(crate) fn list_faults(&self) -> Vec<Fault> {
         // The last write may have found the disk full after the last measurement.
         self.faults.set(FaultKind::DiskFull, self.store.why_full());
@@ -28,13 +28,14 @@ impl PartitionRegistry {
         self.faults.list(&image, self.config.node_id)
     }
 
-    /// The space of the disk at the last measurement.
+    /// The free and total disk space at the last measurement.
     pub(crate) fn disk_space(&self) -> Option<DiskSpace> {
         *self.disk_space.lock()
     }
 
-    /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault
-    /// keeps its leader unless another replica is in sync.
+    /// The partitions whose leadership this node should resign, each with its leader epoch. A leader whose log is
+    /// damaged or has failed resigns if another replica is in sync. A leader whose disk is full or stalled resigns if
+    /// `min.insync.replicas` is met without it. A leader that has already stepped down locally is always listed.
     pub(crate) fn resignations(&self) -> Vec<(PartitionId, LeaderEpoch)> {
         let is_full = self.store.why_full().is_some();
         let mut resignations = Vec::new();
@@ -48,7 +49,8 @@ impl PartitionRegistry {
                 let resigned = RoleChange::Following { leader: None, epoch: state.leader_epoch };
                 let has_resigned = slot.partition().is_some_and(|partition| partition.offsets().role == resigned);
                 let has_fault = |kind| self.faults.has(kind, *id, *index);
-                // A stalled or full log has all records, which the others must be enough to replace.
+                // A log on a stalled or full disk is still complete, so resign only if the other replicas meet the
+                // minimum.
                 let is_spared = state.in_sync.len() > state.in_sync_min(&open.topic.config)
                     && (is_full || has_fault(FaultKind::DiskStalled));
                 let is_broken = || {
@@ -106,7 +108,7 @@ impl PartitionRegistry {
         measured.ok()?.ok()
     }
 
-    /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
+    /// Updates the partition and disk-full metrics to match what `/v1/cluster` reports.
     pub(crate) fn set_health_metrics(&self) {
         self.set_limit_metrics();
         metrics::gauge!("tidegate_disk_full").set(f64::from(u8::from(self.store.why_full().is_some())));

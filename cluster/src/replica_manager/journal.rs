@@ -1,5 +1,5 @@
-//! The maintenance of the node's [journal](tidegate_storage::journal): settling logs, so that its files can be written
-//! again.
+//! Maintains the node's [journal](tidegate_storage::journal), its write-ahead log. Settling a log syncs the log's own
+//! files, so that the journal files that hold its records can be reused.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use super::registry::PartitionRegistry;
 
-/// Logs that are settled at the same time while the journal takes no appends. Otherwise they are settled one by one,
-/// which delays the journal's own syncs least.
+/// How many partitions sync their segments concurrently to free space in the journal (write-ahead log) while it cannot
+/// accept appends. Normally they sync one at a time, which delays the journal's own syncs least.
 const URGENT_SETTLING_MAX: usize = 8;
 
 impl PartitionRegistry {
@@ -39,12 +39,11 @@ impl PartitionRegistry {
         }
     }
 
-    /// The state of the journal.
     pub(crate) fn journal_status(&self) -> JournalStatus {
         self.store.journal().status()
     }
 
-    /// Returns the number of logs that were settled.
+    /// Syncs the partition logs whose records keep write-ahead log files from being reused. Returns how many it synced.
     async fn settle_due(&self) -> usize {
         let mut due = self.store.journal().due().into_iter();
         let mut settled = 0;
@@ -57,7 +56,8 @@ impl PartitionRegistry {
         settled + urgent.filter(|is_settled| std::future::ready(*is_settled)).count().await
     }
 
-    /// A log that fails is settled when it is repaired, and one that is not open when it is opened or removed.
+    /// Syncs one partition's files so that it no longer depends on the write-ahead log, and returns whether that
+    /// succeeded. A failed log is handled later by its repair, and a closed log when it is opened or removed.
     async fn settle(&self, log: LogKey) -> bool {
         let Some(partition) = self.replica(log.topic, log.partition) else { return false };
         let counts = self.context.counts.clone();

@@ -1,5 +1,5 @@
-//! How far the followers of this node's partitions are behind. The leader measures it, because a follower that is
-//! stalled cannot.
+//! Measures the replication lag of the partitions that this node leads. The leader measures it, because a stalled
+//! follower cannot.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tidegate_model::metadata::command::PartitionId;
 use tidegate_types::Offset;
 use tokio::time::Instant;
 
-/// The partitions with a follower that is behind.
+/// Tracks the replication lag of each partition that this node leads and that has a lagging follower.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaLag(HashMap<PartitionId, LagSample>);
 
-/// An end of the leader's log that a follower has not reached.
+/// A past log end offset of the leader that a follower has yet to reach, used to measure the follower's lag in time.
 #[derive(Debug, Clone, Copy)]
 struct LagSample {
     end: Offset,
@@ -20,7 +20,7 @@ struct LagSample {
 }
 
 impl ReplicaLag {
-    /// Takes the log end of each leader and of its slowest follower. Returns the largest lag, in records and in time.
+    /// Samples the log ends of each leader and its slowest follower. Returns the largest lag, in records and in time.
     pub(super) fn sample(
         &mut self,
         ends: impl Iterator<Item = (PartitionId, Offset, Offset)>,
@@ -43,7 +43,7 @@ mod tests {
 
     use super::*;
 
-    /// A follower that is always a little behind has no lag in time. One that stands still has.
+    /// A follower that is always slightly behind has no time lag, but a stalled follower does.
     #[test]
     fn time_counts_while_an_earlier_end_is_not_reached() {
         let mut lag = ReplicaLag::default();

@@ -1,4 +1,4 @@
-//! The partitions of this node: which ones it has, as the metadata says, and their maintenance in the background.
+//! Manages this node's replicas: opens and closes them as the metadata requires, and maintains them in the background.
 //!
 //! | file | subject |
 //! |---|---|

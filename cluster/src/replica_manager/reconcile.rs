@@ -1,7 +1,7 @@
-//! Opens, closes and removes partitions, so that this node has those that the metadata assigns to it.
+//! Opens, closes and removes logs, so that this node has exactly the replicas that the metadata assigns to it.
 //!
-//! Opening a log reads it, and removing one deletes its files: both run on threads that may block. Meanwhile the
-//! open partitions go on to get their [roles](super::assignments).
+//! Opening a log reads it, and removing a log deletes its files, so both run on blocking threads. Meanwhile, the open
+//! partitions continue to receive [role changes](super::assignments).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +22,13 @@ use crate::faults::FaultKind;
 use crate::partition::{Assignment, Partition, RoleChange};
 use crate::stored::blocking;
 
-/// The logs that a running node creates or closes at a time. They wait for syncs, and need little CPU time.
+/// The number of logs that a running node creates or closes concurrently. This work mostly waits for syncs, and needs
+/// little CPU time.
 const AT_ONCE_MAX: usize = 32;
-/// So many new logs of a topic are worth syncs of the whole file system.
+/// When a topic has at least this many new logs, the whole file system is synced instead of each log.
 const CREATED_TOGETHER_MIN: usize = 256;
 
-/// A log that is ready for its partition.
+/// An opened log and the report of its recovery, from which a partition is started.
 type OpenLog = (PartitionLog, RecoveryReport);
 
 /// Whether a log is opened for the first time, or after a failure.
@@ -38,12 +39,12 @@ enum Attempt {
 }
 
 impl PartitionRegistry {
-    /// Reconciles the logs with each version of the metadata that the partitions have got.
+    /// Opens and removes logs to match each new metadata version, after its leadership changes have been applied.
     pub(super) async fn follow_assignments(self: Arc<Self>) {
         let mut assigned = self.assigned.subscribe();
         loop {
             self.reconcile().await;
-            // An error is impossible: the sender belongs to `self`.
+            // This cannot fail, because the sender is owned by `self`.
             let _ = assigned.changed().await;
         }
     }
@@ -57,7 +58,7 @@ impl PartitionRegistry {
         let mut changed = Vec::from_iter(self.topics.load().values().filter(|open| !open.is_reconciled).cloned());
         drop(pending);
 
-        // These come first, because a new topic of the same name uses the same directories.
+        // Remove deleted topics first, because a new topic with the same name uses the same directories.
         for TopicSlots { topic, slots } in deleted {
             let retired = self.retire_partitions(&topic, &slots).await;
             self.deletions.begin(topic.id, retired);
@@ -74,7 +75,8 @@ impl PartitionRegistry {
         for open in changed {
             self.remove_moved(&open).await;
             opened.push(TopicSlots { slots: self.open_missing(&open).await, topic: Arc::clone(&open.topic) });
-            // These replicas may be elected while the next topic is opened. A start saves the copies of the map.
+            // Publish these replicas now, because they may be elected while the next topic is opened. At startup, all
+            // topics are published together, to avoid copying the map for each.
             if !is_starting {
                 self.insert(std::mem::take(&mut opened)).await;
             }
@@ -89,7 +91,8 @@ impl PartitionRegistry {
         self.unopened.load(Ordering::Relaxed) > 0
     }
 
-    /// A moved replica stays in the map during its hand-over, because its followers still call it.
+    /// Removes the replicas that were reassigned to other nodes. A replica stays in the map during its hand-over,
+    /// because its followers still fetch from it.
     async fn remove_moved(&self, OpenTopic { topic, slots, .. }: &OpenTopic) {
         let mut moved = slots.clone();
         moved.retain(|index, _| !self.is_replica(topic, *index));
@@ -132,7 +135,8 @@ impl PartitionRegistry {
         slots
     }
 
-    /// Creates the new logs of a large topic. The others are opened one by one, also after an error.
+    /// Creates the new logs of a large topic in bulk. Logs that are not returned, for example after an error, are
+    /// opened one by one.
     async fn create_together(
         &self,
         topic: &Arc<Topic>,
@@ -154,7 +158,8 @@ impl PartitionRegistry {
         created.inspect_err(|error| tracing::info!(%error, "new logs are created one by one")).unwrap_or_default()
     }
 
-    /// Saves with one write that logs exist. Otherwise each first append would rewrite the whole checkpoint.
+    /// Adds the new logs to the high watermark checkpoint file with one write, so that the first append to each log
+    /// does not have to rewrite the whole file.
     async fn note_logs(&self, opened: Vec<TopicPartition>) {
         if opened.is_empty() {
             return;
@@ -162,7 +167,7 @@ impl PartitionRegistry {
 
         let store = Arc::clone(&self.store);
         if let Err(error) = blocking(move || store.note_logs(&opened)).await {
-            tracing::warn!(%error, "new logs were not noted; the first append to each does that");
+            tracing::warn!(%error, "failed to checkpoint new logs; the first append to each will retry");
         }
     }
 
@@ -182,11 +187,11 @@ impl PartitionRegistry {
         let reporter = self.faults.reporter(topic.id, id.clone());
         let has_other_leader = matches!(assignment.role, RoleChange::Following { leader: Some(_), .. });
         match result {
-            // Only a start tells the controller of a loss. Without another leader, the controller would count on this
-            // log.
+            // Lost records are reported to the controller only at startup. Unless another node leads, keep the log
+            // closed, because the controller would assume that it is complete.
             Ok(Ok((_, report))) if attempt == Attempt::Later && report.lost_records > 0 && !has_other_leader => {
                 let error = Error::Internal(format!(
-                    "{} records of {id} are lost; restart the node, which then reports that",
+                    "{} records of {id} are lost; restart the node so that it reports the loss to the controller",
                     report.lost_records
                 ));
                 reporter.raise(FaultKind::PartitionOffline, error.to_string());
@@ -202,7 +207,7 @@ impl PartitionRegistry {
                 reporter.clear(FaultKind::PartitionOffline);
                 if report.has_unsure_epochs && !assignment.followers.is_empty() {
                     reporter
-                        .raise(FaultKind::ReplicaDamaged, "the leader epochs of its compacted log are lost".to_owned());
+                        .raise(FaultKind::ReplicaDamaged, "the compacted log has lost its leader epochs".to_owned());
                 }
                 let config = topic.config.clone();
                 let limits = &self.config.limits;
@@ -219,7 +224,7 @@ impl PartitionRegistry {
                 Slot::Failed(error)
             }
             Err(error) => {
-                let error = Error::Internal(format!("opening {id} was cut off: {error}"));
+                let error = Error::Internal(format!("opening {id} was interrupted: {error}"));
                 reporter.raise(FaultKind::PartitionOffline, error.to_string());
                 Slot::Failed(error)
             }
@@ -253,8 +258,8 @@ impl PartitionRegistry {
         run_blocking(open)
     }
 
-    /// Repeatedly tries to open partitions that could not be opened: the cause may have passed, or an operator may have
-    /// repaired the files.
+    /// Periodically retries the partitions that could not be opened, because the cause may have been transient, or an
+    /// operator may have repaired the files.
     pub(super) async fn retry_failed(self: Arc<Self>) {
         loop {
             tokio::time::sleep(self.config.repair_backoff).await;
@@ -270,7 +275,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Tries to open a partition, unless it is open or was deleted. The caller holds `changing`.
+    /// Tries again to open a partition that failed to open. Does nothing if it is already open or was deleted. The
+    /// caller must hold the `changing` lock.
     pub(super) async fn reopen(&self, (id, index): PartitionId) {
         let topics = self.topics.load_full();
         let Some(known) = topics.get(&id).filter(|known| matches!(known.slots.get(&index), Some(Slot::Failed(_))))
@@ -286,7 +292,8 @@ impl PartitionRegistry {
         self.replace_slot(&known.topic, index, slot).await;
     }
 
-    /// `topic` is the version with which the slot was made. The caller holds `changing`.
+    /// Replaces one partition's entry in the registry. `topic` is the topic metadata from which the entry was created.
+    /// The caller must hold the `changing` lock.
     pub(super) async fn replace_slot(&self, topic: &Arc<Topic>, index: PartitionIndex, slot: Slot) {
         self.insert(vec![TopicSlots { topic: Arc::clone(topic), slots: Slots::from([(index, slot)]) }]).await;
     }
@@ -312,8 +319,8 @@ impl PartitionRegistry {
         // A new topic of the same name must not find the old recovery points and log starts. No entry is added once the
         // log is closed.
         if let Err(error) = self.forget(ids.clone(), false).await {
-            // The entries that are left show the next topic of this name that they are not its own, as long as the
-            // directory exists.
+            // Keep the directories: they let the next topic with this name detect that the leftover entries are not its
+            // own.
             tracing::warn!(%error, "the checkpoint entries of removed partitions were not removed, so their empty directories stay");
             // Removing the logs may free the disk space that the checkpoints need.
             if self.forget(ids.clone(), true).await.is_err() {

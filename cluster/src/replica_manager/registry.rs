@@ -1,4 +1,4 @@
-//! The open partitions of this node.
+//! The registry in which requests look up this node's open partitions.
 //!
 //! Readers look partitions up in a map that is replaced as a whole. Only one task at a time changes the map.
 
@@ -32,7 +32,7 @@ use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacin
 use crate::peer::Transport;
 use crate::peer::message::NodeIdentity;
 
-/// A partition that the metadata assigns to this node.
+/// The registry's entry for a replica on this node: the open partition, or the error from opening it.
 #[derive(Debug, Clone)]
 pub(super) enum Slot {
     Open(Arc<Partition>),
@@ -58,7 +58,8 @@ impl Slot {
 
 pub(super) type Slots = HashMap<PartitionIndex, Slot>;
 
-/// Partitions that are not in the map, with the version of their topic that they have been told.
+/// A topic's replicas that are about to be added to the registry or were just removed from it, with the topic metadata
+/// last applied to them.
 #[derive(Debug)]
 pub(super) struct TopicSlots {
     pub(super) topic: Arc<Topic>,
@@ -69,7 +70,7 @@ pub(super) struct TopicSlots {
 pub(super) struct OpenTopic {
     pub(super) topic: Arc<Topic>,
     pub(super) slots: Slots,
-    /// Whether the slots are exactly this node's replicas.
+    /// Whether `slots` contains exactly the replicas that the metadata assigns to this node.
     pub(super) is_reconciled: bool,
     pub(super) counts: Counts,
     /// Records without a key, counted to spread them over the partitions.
@@ -78,14 +79,14 @@ pub(super) struct OpenTopic {
 
 pub(super) type OpenTopics = HashMap<TopicId, Arc<OpenTopic>>;
 
-/// Records without a key that go to one partition before the next partition is chosen: enough to fill a batch, few
-/// enough to spread the load.
+/// How many records without a key go to one partition before the next is chosen: enough to fill a batch, but few enough
+/// to spread the load.
 const STICKY_RECORDS: u32 = 256;
 
 /// Idle partitions drop expired producer state at this interval.
 const IDLE_PRODUCER_CHECK: Duration = Duration::from_secs(60);
 
-/// The first offset that queues still need, in the partitions of a topic where they need any.
+/// Retention holds: for each partition of a topic, the first offset that a queue still needs, if any.
 pub(crate) type Holds = BTreeMap<PartitionIndex, Offset>;
 pub(crate) type AskHolds = Box<dyn Fn(Arc<Topic>) -> BoxFuture<'static, Holds> + Send + Sync>;
 
@@ -106,7 +107,7 @@ pub(crate) struct PartitionRegistry {
     pub(super) context: PartitionContext,
     pub(super) faults: Arc<Faults>,
     pub(super) topics: ArcSwap<OpenTopics>,
-    /// Held while logs are opened or closed. It is taken before `deleted`.
+    /// Held while logs are opened or closed. A task that also needs the `deleted` lock must take this lock first.
     pub(super) changing: Mutex<()>,
     /// Held from reading the offsets for a checkpoint until they are saved.
     pub(super) writing_checkpoint: Mutex<()>,
@@ -115,22 +116,23 @@ pub(crate) struct PartitionRegistry {
     /// Held while the files of moved replicas are removed.
     pub(super) removing: Arc<Mutex<()>>,
     pub(crate) deletions: Deletions,
-    /// The metadata version whose roles the open partitions have been told.
+    /// The latest metadata version whose leadership changes have been sent to the open partitions.
     pub(super) assigned: watch::Sender<u64>,
     /// The metadata version for which logs have been opened and closed. It also wakes up when replicas are added.
     pub(super) version: watch::Sender<u64>,
-    /// Partitions that the node's start has still to open.
+    /// The number of partitions that remain to be opened during startup.
     pub(super) unopened: AtomicUsize,
-    /// The replicas of each node that this node is creating, and that the metadata may not list yet.
+    /// The number of replicas that this node is creating, by hosting node and topic owner. They count against the
+    /// partition limits although the metadata may not list them yet.
     pub(super) planned:
         parking_lot::Mutex<BTreeMap<(NodeId, Option<tidegate_model::security::principal::Principal>), usize>>,
-    /// Whom retention asks.
+    /// The callback with which retention asks the queues which records they still need.
     pub(super) holders: OnceLock<Holders>,
-    /// The sessions of the nodes that follow partitions of this node.
+    /// The replication sessions of the nodes that follow partitions led by this node.
     pub(super) sessions: FetchSessions,
-    /// The leader epoch in which each damaged replica was closed, until it is set aside.
+    /// The leader epoch in which each damaged replica was closed. The entry is kept until an empty log replaces it.
     pub(super) closed_in: parking_lot::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
-    /// The partitions whose logs have lost records before the start. `None` once the controller knows of them.
+    /// The partitions that were found at startup to have lost records. `None` once they are reported to the controller.
     lost: parking_lot::Mutex<Option<Vec<PartitionId>>>,
     /// Whether the files of damaged replicas may be on the disk.
     pub(super) has_damaged_files: AtomicBool,
@@ -144,7 +146,7 @@ impl PartitionRegistry {
     /// Creates the registry without partitions. [`PartitionRegistry::start`] opens them.
     ///
     /// # Errors
-    /// The operating system's, if the disk threads cannot be started.
+    /// An I/O error if the disk threads cannot be started.
     pub(crate) fn new(
         config: BrokerConfig,
         store: Arc<Store>,
@@ -213,13 +215,13 @@ impl PartitionRegistry {
         &self.faults
     }
 
-    /// The limits of this node.
+    /// This node's limits on memory, files and threads.
     pub(crate) fn limits(&self) -> &NodeLimits {
         &self.context.limits
     }
 
-    /// Finds an open partition that this node leads: the metadata says so, and so does its role. A replaced leader
-    /// takes its next role late if it hands over, or if its disk stalls.
+    /// Finds an open partition that this node leads according to both the metadata and the replica's own state. Both
+    /// are checked because a replaced leader steps down late during a leadership transfer or a disk stall.
     ///
     /// # Errors
     /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not
@@ -239,7 +241,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Finds an open partition in the role of a leader. Requests use [`PartitionRegistry::leading`].
+    /// Finds an open replica that is acting as leader, without checking the metadata. Requests use
+    /// [`PartitionRegistry::leading`] instead.
     ///
     /// # Errors
     /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does
@@ -252,17 +255,17 @@ impl PartitionRegistry {
         }
     }
 
-    /// Finds an open partition, whatever its role is.
+    /// Finds this node's open replica of a partition, whether it is the leader or a follower.
     pub(crate) fn replica(&self, topic: TopicId, partition: PartitionIndex) -> Option<Arc<Partition>> {
         self.topics.load().get(&topic)?.slots.get(&partition)?.partition().cloned()
     }
 
-    /// The way to other nodes.
+    /// The replication links to other nodes.
     pub(crate) fn links(&self) -> &Links {
         &self.context.links
     }
 
-    /// The partition for the next record without a key. It has a leader, if any has.
+    /// Chooses the partition for the next record without a key, preferring partitions that have a leader.
     pub(crate) fn sticky(&self, topic: &Topic) -> PartitionIndex {
         let topics = self.topics.load();
         let count = topics.get(&topic.id).map_or(0, |open| open.keyless_records.fetch_add(1, Ordering::Relaxed));
@@ -273,20 +276,20 @@ impl PartitionRegistry {
         (0..partition_count).map(nth).find(has_leader).unwrap_or(nth(0))
     }
 
-    /// Waits until the open partitions are those of metadata `version` or a later one.
+    /// Waits until the open partitions are reconciled with metadata `version` or a later version.
     pub(crate) async fn wait_for_version(&self, version: u64) {
-        // An error is impossible: the sender belongs to `self`.
+        // This cannot fail, because the sender is owned by `self`.
         let _ = self.version.subscribe().wait_for(|current| *current >= version).await;
     }
 
-    /// Counts what was sent to a reader of a topic, whether this node has a replica or not.
+    /// Adds records and bytes sent to a reader to the topic's traffic metrics, even if this node has no replica.
     pub(crate) fn count_read(&self, topic: TopicId, records: u64, bytes: u64) {
         if let Some(open) = self.topics.load().get(&topic) {
             open.counts.read(records, bytes);
         }
     }
 
-    /// Calls `describe` with each topic, the oldest first, its counters and its open partitions.
+    /// Calls `describe` for each topic, oldest first, with the topic's traffic counters and open partitions.
     pub(crate) fn map_topics<T>(&self, describe: impl Fn(&Topic, &Counts, Vec<&Arc<Partition>>) -> T) -> Vec<T> {
         let topics = self.topics.load();
         let mut by_age = Vec::from_iter(topics.values());
@@ -316,13 +319,12 @@ impl PartitionRegistry {
         slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect()
     }
 
-    /// The partitions whose logs were opened with fewer records than could be read before. `None` after they are
-    /// reported.
+    /// The partitions found at startup to have lost previously readable records; `None` once the controller was told.
     pub(crate) fn unreported_losses(&self) -> parking_lot::MutexGuard<'_, Option<Vec<PartitionId>>> {
         self.lost.lock()
     }
 
-    /// The changes of in-sync replicas that wait for the controller.
+    /// The proposed changes of in-sync replicas that have yet to be sent to the controller.
     pub(crate) fn proposals(&self) -> &Proposals {
         &self.context.proposals
     }

@@ -1,4 +1,5 @@
-//! Removes the files of logs that are no longer used. A disk that discards freed blocks delays all syncs meanwhile.
+//! Removes the files of logs that are no longer used. Removals are paced, because a disk that discards freed blocks
+//! delays all syncs while it does so.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,16 +13,17 @@ use tokio::time::{Instant, sleep};
 
 use crate::stored::blocking;
 
-/// Readers close their files in this time. Otherwise the last one would free the blocks, and block the runtime.
+/// How long a removal waits for readers to close the log's files. If a file is deleted while it is open, its disk
+/// blocks are freed when the last reader closes it, which blocks the async runtime.
 const READERS_TIME: Duration = Duration::from_secs(1);
-/// The pause after a slow removal is so many times as long as the removal.
+/// The pause after each log in `remove_slowly`, as a multiple of the time that the removal took.
 const PAUSE_FACTOR: u32 = 4;
 
-/// The deleted topics whose files are being removed. Changes of leaders do not wait for that.
+/// Tracks the deleted topics whose files are being removed in the background, where they cannot delay leader changes.
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     topics: watch::Sender<HashSet<TopicId>>,
-    /// One topic is removed at a time, so that syncs pass in the pauses of a removal.
+    /// Only one topic is removed at a time, so that syncs can complete in the pauses of a removal.
     mutex: Arc<Mutex<()>>,
 }
 
@@ -37,14 +39,14 @@ impl Deletions {
         });
     }
 
-    /// Returns at once if the removal has not begun.
+    /// Waits until a topic's files are removed. Returns immediately if the removal has not started.
     pub(crate) async fn until_ended(&self, topic: TopicId) {
-        // An error is impossible: the sender belongs to `self`.
+        // This cannot fail, because the sender is owned by `self`.
         let _ = self.topics.subscribe().wait_for(|topics| !topics.contains(&topic)).await;
     }
 }
 
-/// For deleted topics, whose space may be needed at once.
+/// Removes the logs of deleted topics promptly, because their disk space may be needed.
 pub(super) async fn remove_now(logs: impl IntoIterator<Item = RetiredLog, IntoIter: Send>) {
     for log in logs {
         if let Err(error) = blocking(move || log.remove()).await {
@@ -53,7 +55,7 @@ pub(super) async fn remove_now(logs: impl IntoIterator<Item = RetiredLog, IntoIt
     }
 }
 
-/// For moved replicas. `mutex` lets a node remove one log at a time.
+/// Removes the logs of reassigned replicas gradually. `mutex` limits the node to one log at a time.
 pub(super) async fn remove_slowly(logs: Vec<RetiredLog>, mutex: Arc<Mutex<()>>) {
     sleep(READERS_TIME).await;
     let _guard = mutex.lock().await;

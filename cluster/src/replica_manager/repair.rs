@@ -1,4 +1,4 @@
-//! Copies damaged replicas anew, and scans the logs for damage.
+//! Re-replicates damaged replicas, and scans the logs for damage in the background.
 //!
 //! ```text
 //!   damaged ─> another replica leads ─> closed ─> given up in the metadata
@@ -23,12 +23,12 @@ use crate::faults::FaultKind;
 use crate::partition::Partition;
 use crate::stored::blocking;
 
-/// The bytes that the scan reads at a time.
+/// The number of bytes that the background scan for damage reads at a time.
 const SCAN_STEP_BYTES: usize = 1 << 20;
 
 impl PartitionRegistry {
-    /// Closes the damaged followers whose partitions have another replica in sync. Returns those on which the metadata
-    /// still counts, with their leader epochs.
+    /// Closes each damaged replica whose partition is led by another node. Returns the closed replicas that cannot be
+    /// discarded yet (see `is_given_up`), with their leader epochs.
     pub(crate) async fn close_damaged(&self) -> Vec<(PartitionId, LeaderEpoch)> {
         let mut closed = Vec::new();
         for id in self.faults.partitions_with(FaultKind::ReplicaDamaged) {
@@ -59,7 +59,8 @@ impl PartitionRegistry {
         closed
     }
 
-    /// Begins an empty log in the place of each closed replica that the metadata no longer counts on.
+    /// Replaces each closed, damaged replica with an empty log, once the partition has a leader in a later epoch and
+    /// the controller no longer assumes that this replica has the acknowledged records.
     pub(crate) async fn discard(&self) {
         let closed = self.closed_in.lock().clone();
         for (id, closed_in) in closed {
@@ -82,7 +83,7 @@ impl PartitionRegistry {
                 tracing::warn!(partition = %name, %error, "the damaged replica was not set aside; the node will try again");
                 continue;
             }
-            tracing::warn!(partition = %name, "the damaged replica is copied anew");
+            tracing::warn!(partition = %name, "re-replicating the damaged replica");
             metrics::counter!("tidegate_replicas_discarded_total").increment(1);
             self.has_damaged_files.store(true, Ordering::Relaxed);
             self.faults.reporter(topic, name).clear_all();
@@ -114,7 +115,7 @@ impl PartitionRegistry {
         Some((Arc::clone(&open.topic), open.slots.get(&index)?.clone(), open.topic.partition(index)?.clone()))
     }
 
-    /// Reads all logs, one after the other and slowly, again and again.
+    /// Repeatedly scans all logs for damage, one at a time and at a limited rate.
     pub(super) async fn run_scans(self: Arc<Self>) {
         if self.config.scan_bytes_per_second == 0 {
             return;
@@ -151,8 +152,9 @@ impl PartitionRegistry {
     }
 }
 
-/// Whether neither the metadata nor a leader counts on the records of a replica that was closed in the epoch
-/// `closed_in`.
+/// Whether a damaged replica that was closed in leader epoch `closed_in` can be discarded. The partition must have a
+/// leader in a later epoch. The replica must be out of sync, and either be ineligible for election or be marked as
+/// having lost records.
 fn is_given_up(state: &PartitionState, node: NodeId, closed_in: LeaderEpoch) -> bool {
     let is_trusted = state.in_sync.contains(&node)
         || (state.eligible.contains(&node) && state.election.loss_risks.get(&node) != Some(&LossRisk::Lost));

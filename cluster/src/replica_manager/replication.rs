@@ -1,4 +1,4 @@
-//! Answers the exchanges of the nodes that follow partitions of this node.
+//! Handles replication requests (exchanges) from the nodes that follow partitions led by this node.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::peer::replication::{
 };
 
 impl PartitionRegistry {
-    /// Answers an exchange.
+    /// Handles one replication request from a follower node.
     pub(crate) async fn answer_peer(self: &Arc<Self>, request: &PeerRequest) -> PeerBody {
         let (result, batches) = match self.exchange(request).await {
             Ok((results, batches)) => (Ok(message::frame(&results, &[])), batches),
@@ -36,7 +36,7 @@ impl PartitionRegistry {
         }
         let Exchange { session, calls, credit } = parse(&request.body)?;
         if calls.len() > EXCHANGE_CALLS_MAX {
-            return Err(PeerError::Malformed(format!("an exchange has at most {EXCHANGE_CALLS_MAX} calls")));
+            return Err(PeerError::Malformed(format!("a replica fetch has over {EXCHANGE_CALLS_MAX} partitions")));
         }
         if image.online_since(follower) != Some(session.online_since) || self.stopped.is_cancelled() {
             return Err(PeerError::OldSession);
@@ -93,7 +93,8 @@ impl PartitionRegistry {
     }
 }
 
-/// Gives a call its response from the log, unless it has one or its partition is gone.
+/// Reads the batches or producer state that a follower's request needs, and stores the response in `ready`. Returns
+/// `ready` unchanged if it already has a response or the partition is gone.
 async fn read(partition: Option<Arc<Partition>>, ready: Ready) -> Ready {
     let epoch = ready.request.leader_epoch;
     let result = match (ready.response, ready.request.call, partition) {
@@ -107,7 +108,7 @@ async fn read(partition: Option<Arc<Partition>>, ready: Ready) -> Ready {
     Ready { response: Some(response), batches, ..ready }
 }
 
-/// Counts batches in memory. The connection counts those that it sends from files.
+/// Adds batches that are sent from memory to the metrics. The connection counts the batches that it sends from files.
 fn count_sent(batches: &BodyPart) {
     if let BodyPart::Bytes(bytes) = batches {
         metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "copy").increment(bytes.len() as u64);

@@ -1,4 +1,4 @@
-//! What this node tells the controller about its logs of partitions without a leader.
+//! Builds the log end reports that the controller uses to elect leaders for leaderless partitions.
 
 use futures_util::{StreamExt as _, stream};
 use tidegate_model::metadata::command::LogReport;
@@ -9,13 +9,13 @@ use super::registry::PartitionRegistry;
 use crate::faults::FaultKind;
 use crate::partition::RoleChange;
 
-/// The most reports in one command.
+/// The maximum number of log end reports in one metadata command.
 const REPORTS_MAX: usize = 2_000;
 const VERIFIED_AT_ONCE: usize = 16;
 
 impl PartitionRegistry {
-    /// As [`PartitionRegistry::missing_reports`], after a look at the last batch of each log. The list of epochs has no
-    /// checksum.
+    /// Returns the log ends that the controller still needs for elections ([`PartitionRegistry::missing_reports`]).
+    /// Each log's last batch is verified first, because the leader epoch list has no checksum.
     pub(crate) async fn verified_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         let with_records =
             self.missing_reports(image).into_iter().filter(|it| it.log_end.is_some_and(|log_end| log_end.end > 0));
@@ -29,8 +29,8 @@ impl PartitionRegistry {
         self.missing_reports(image)
     }
 
-    /// The reports that `image` lacks or has wrong. A log counts only when it follows no leader any more, because it
-    /// cannot grow then.
+    /// The log end reports that are missing or outdated in `image`. A log is reported only once it has stopped
+    /// following a leader, because until then it can still grow.
     fn missing_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         let me = self.config.node_id;
         let topics = self.topics.load();

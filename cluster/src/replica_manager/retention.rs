@@ -1,4 +1,4 @@
-//! Retention: checks every open partition, one after the other, for segments that the topic's config no longer keeps.
+//! Applies retention by checking each open partition for segments that the topic's config no longer keeps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use crate::partition::{Partition, RoleChange};
 
 /// The interval at which the wall clock is compared with the monotonic clock.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A larger change of the difference between the clocks means that the wall clock was set, in ms.
+/// If the wall clock shifts against the monotonic clock by more than this many ms, it counts as a clock jump.
 const CLOCK_JUMP_MS: u64 = 1_000;
-/// How long a partition waits for other trims. After that it is left for the next check.
+/// How long retention waits for a partition's turn to delete segments before leaving it for the next check.
 const TRIM_WAIT: Duration = Duration::from_secs(60);
 
 impl PartitionRegistry {
-    /// Sets who is asked before records are deleted for their age.
+    /// Registers the callback that asks the queues which records they still need, before retention deletes by age.
     pub(crate) fn ask_before_retention(&self, ask: AskHolds) {
         let _ = self.holders.set(Holders(ask));
     }
 
-    /// Applies retention every `log.retention.check.interval.ms`, and whenever the wall clock has jumped: logs then
-    /// save the corrected arrival times of their records, which a start after a kill needs.
+    /// Applies retention every `log.retention.check.interval.ms`, and after every wall clock jump. After a jump, the
+    /// logs save their records' corrected arrival times, which are needed if the node is killed and restarted.
     pub(super) async fn run_retention(self: Arc<Self>) {
         let interval = self.config.retention_check_interval;
         let clock = &self.context.clock;
@@ -46,8 +46,9 @@ impl PartitionRegistry {
         }
     }
 
-    /// Checks all partitions once. A partition without expired segments is only read. The others are trimmed one at a
-    /// time. The queues of all topics are asked together, so that a slow coordinator delays no other topic.
+    /// Applies retention to all partitions once, deleting expired segments in one partition at a time. The queues of
+    /// all topics are asked concurrently which records they still need, so that a slow coordinator delays no other
+    /// topic.
     pub(crate) async fn apply_retention(&self) {
         let mut expired = BTreeMap::<_, (Arc<Topic>, Vec<_>)>::new();
         for (topic, partition) in self.all_open() {

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::registry::PartitionRegistry;
 use crate::partition::{PartitionOffsets, RoleChange};
 
-/// The roles of a topic's partitions, each reported when it has begun.
+/// A stream that reports when this node becomes leader or follower of a topic's partitions.
 ///
 /// Only the latest role of each partition is reported, so nothing queues up if the caller is slow. A partition is
 /// reported as [`Leading`](RoleChange::Leading) once all records that an earlier leader has acknowledged can be read.
@@ -17,19 +17,20 @@ use crate::partition::{PartitionOffsets, RoleChange};
 pub struct RoleChanges {
     registry: Arc<PartitionRegistry>,
     topic: TopicName,
-    /// By the topic's id too: a deleted topic's name may be in use again.
+    /// The last role (leader or follower) reported for each partition. The key has the topic id, because a deleted
+    /// topic's name can be reused.
     reported: BTreeMap<(TopicId, PartitionIndex), RoleChange>,
     changes: watch::Receiver<u64>,
 }
 
 impl PartitionRegistry {
-    /// Watches the partitions of a topic, which need not exist yet.
+    /// Watches which of a topic's partitions this node leads or follows. The topic need not exist yet.
     pub(crate) fn role_changes(self: &Arc<Self>, topic: &TopicName) -> RoleChanges {
         let changes = self.context.role_changes.subscribe();
         RoleChanges { registry: Arc::clone(self), topic: topic.clone(), reported: BTreeMap::new(), changes }
     }
 
-    /// Changes when the metadata was applied to the partitions, and when one of them has begun a role.
+    /// Returns a counter that rises when new metadata has been applied, or a replica has become leader or follower.
     pub(crate) fn any_role_change(&self) -> watch::Receiver<u64> {
         self.context.role_changes.subscribe()
     }
@@ -43,7 +44,7 @@ impl PartitionRegistry {
 }
 
 impl RoleChanges {
-    /// Waits until a partition has another role than the one that was reported last.
+    /// Waits for the next leadership change, and returns the partition with this node's new role in it.
     pub async fn next(&mut self) -> (PartitionIndex, RoleChange) {
         loop {
             self.changes.mark_unchanged();
@@ -58,7 +59,7 @@ impl RoleChanges {
                 self.reported.insert((topic, index), now.role);
                 return (index, now.role);
             }
-            // An error is impossible: the sender belongs to the registry.
+            // This cannot fail, because the sender is owned by the registry.
             let _ = self.changes.changed().await;
         }
     }

@@ -1,4 +1,5 @@
-//! The leader's side of a replication session: the calls of one other node that wait, and those that are ready.
+//! The leader's side of a replication session. It tracks which of a follower node's calls are still waiting, and which
+//! are ready for a response.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -18,24 +19,24 @@ use crate::peer::replication::{
     ByTraffic, Credit, EXCHANGE_WAIT_MAX, ReplicaCall, ReplicaRequest, ReplicaResponse, SessionId, Traffic,
 };
 
-/// The most reads of a session that run in the background, or whose results wait to be sent.
+/// The maximum number of background reads per session, including finished reads whose results are not sent yet.
 const BACKGROUND_READS_MAX: usize = 4;
 
-/// The partition of a call.
+/// The local state of the partition that a follower's request names.
 pub(super) enum TargetPartition {
     Open(Arc<Partition>),
-    /// The node is opening new logs. The follower is told to call again when that is done; the repeated calls for
-    /// thousands of partitions would delay it.
+    /// The node is still opening new logs. The follower is told to retry only after that, because retries for thousands
+    /// of partitions would slow the opening down.
     Opening(BoxFuture<'static, ()>),
     Missing,
 }
 
-/// A call that can be answered.
+/// A follower's request for one partition that has finished waiting, so that the leader can respond to it.
 #[derive(Debug)]
 pub(super) struct Ready {
     pub(super) call: u64,
     pub(super) request: ReplicaRequest,
-    /// `None` if the log has to be read for it.
+    /// The response for the follower; `None` if it still has to be read from the log.
     pub(super) response: Option<ReplicaResponse>,
     pub(super) batches: Option<BodyPart>,
     pub(super) traffic: Traffic,
@@ -43,22 +44,22 @@ pub(super) struct Ready {
 
 #[derive(Debug, Default)]
 struct Calls {
-    /// The latest call for each partition.
+    /// The follower's latest request for each partition.
     open: HashMap<PartitionId, OpenCall>,
-    /// The calls that have their response. They need no credit.
+    /// The requests whose response is ready. They carry no batches, so flow control does not apply to them.
     answered: VecDeque<Ready>,
     unread: ByTraffic<PendingReads>,
-    /// The number of exchanges so far.
+    /// The number of replication requests that this session has received.
     exchanges: u64,
 }
 
-/// The calls of one [`Traffic`] for which the log has to be read.
+/// The follower's requests in one [`Traffic`] class (in sync or catching up) that need a read from the log.
 #[derive(Debug, Default)]
 struct PendingReads {
     calls: VecDeque<Ready>,
     /// The number of reads that run in the background.
     running: usize,
-    /// The results of such reads.
+    /// The results of finished background reads.
     finished: VecDeque<Ready>,
     sent_bytes: u64,
     credit: u64,
@@ -70,7 +71,7 @@ impl PendingReads {
         (can_read || !self.finished.is_empty()) && self.sent_bytes < self.credit
     }
 
-    /// Finished reads come first, so that no new read starts while their results take memory.
+    /// Takes the next request to serve. Finished reads come first, so that no new read starts while they hold memory.
     fn pop(&mut self) -> Option<Ready> {
         self.finished.pop_front().or_else(|| self.calls.pop_front())
     }
@@ -79,17 +80,17 @@ impl PendingReads {
 #[derive(Debug)]
 struct OpenCall {
     call: u64,
-    /// Waits for the partition.
+    /// The task that waits until the partition has something to return for this request.
     _task: AbortOnDropHandle<()>,
 }
 
-/// One session. Dropping it ends its calls.
+/// The leader's side of a replication session with one follower node. Dropping it cancels the waiting requests.
 #[derive(Debug)]
 pub(super) struct FetchSession {
     id: SessionId,
     follower: NodeId,
     calls: Mutex<Calls>,
-    /// Wakes up the exchange that waits.
+    /// Wakes the follower's waiting replication request when a result is ready or a newer request arrives.
     changes: watch::Sender<()>,
 }
 
@@ -98,7 +99,7 @@ pub(super) struct FetchSession {
 pub(super) struct FetchSessions(Mutex<BTreeMap<NodeId, Arc<FetchSession>>>);
 
 impl FetchSessions {
-    /// Finds or begins a session; `None` if the follower has a later one.
+    /// Finds or starts a session. Returns `None` if the follower already has a newer session.
     pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<FetchSession>> {
         let mut sessions = self.0.lock();
         if sessions.get(&follower).is_none_or(|known| known.id < id) {
@@ -108,14 +109,14 @@ impl FetchSessions {
         sessions.get(&follower).filter(|known| known.id == id).cloned()
     }
 
-    /// Ends all sessions.
+    /// Ends the replication sessions of all followers.
     pub(super) fn clear(&self) {
         self.0.lock().clear();
     }
 }
 
 impl FetchSession {
-    /// Takes a call.
+    /// Adds a call to the session, replacing an earlier call for the same partition.
     pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: TargetPartition) {
         let session = Arc::downgrade(self);
         let follower = OnlineNode { node: self.follower, online_since: self.id.online_since };
@@ -157,8 +158,8 @@ impl FetchSession {
         open.insert_entry(OpenCall { call, _task: AbortOnDropHandle::new(task) });
     }
 
-    /// Takes the credit of an exchange. Then waits until a result can be sent, until the next exchange arrives, or for
-    /// [`EXCHANGE_WAIT_MAX`].
+    /// Applies the flow-control credit from a follower's request. Then waits until a result can be sent or the
+    /// follower's next request arrives, for at most [`EXCHANGE_WAIT_MAX`].
     pub(super) async fn wait(&self, credit: ByTraffic<Credit>) {
         let number = {
             let mut calls = self.calls.lock();
@@ -178,7 +179,8 @@ impl FetchSession {
         let _ = timeout(EXCHANGE_WAIT_MAX, changes.wait_for(is_over)).await;
     }
 
-    /// Completes the read for a replica that catches up, so that a later response carries its result.
+    /// Runs a lagging follower's log read in a background task, so that it does not delay the current replication
+    /// response. A later response carries the result.
     pub(super) fn finish_in_background(self: &Arc<Self>, read: BoxFuture<'static, Ready>) {
         self.calls.lock().unread[Traffic::CatchUp as usize].running += 1;
         let session = Arc::downgrade(self);
@@ -195,13 +197,13 @@ impl FetchSession {
         });
     }
 
-    /// Counts batches against the credit.
+    /// Counts `bytes` of sent batches against the follower's flow-control window.
     pub(super) fn note_sent(&self, traffic: Traffic, bytes: usize) {
         let unread = &mut self.calls.lock().unread[traffic as usize];
         unread.sent_bytes = unread.sent_bytes.saturating_add(bytes as u64);
     }
 
-    /// Takes the next call for a response that has `bytes` of batches so far.
+    /// Takes the next partition result to add to a response that already holds `bytes` of batches.
     pub(super) fn take(&self, bytes: ByTraffic<usize>) -> Option<Ready> {
         let mut calls = self.calls.lock();
         // Only the last result may be oversized, because two could exceed the size of a message.
@@ -211,7 +213,7 @@ impl FetchSession {
                 && bytes[*traffic as usize] < traffic.response_bytes_max()
                 && calls.unread[*traffic as usize].can_send()
         };
-        // The first batches are for a replica that catches up, because the others can fill each response.
+        // Serve a replica that is catching up first, because in-sync replicas could otherwise fill every response.
         let order = match bytes {
             [0, 0] => [Traffic::CatchUp, Traffic::InSync],
             _ => Traffic::ALL,

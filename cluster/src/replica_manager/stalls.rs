@@ -1,4 +1,4 @@
-//! Finds work that stands still: replicas that are behind and copy nothing, and long waits for a limit.
+//! Detects stalled work: lagging replicas that make no progress, and long waits for a resource limit.
 //!
 //! It looks only at results, and not at the tasks that do the work, because a task that is stuck reports nothing.
 
@@ -18,25 +18,25 @@ use crate::limits::{Limit, LimitKind, LimitStatus};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica is stalled if it is out of sync and has copied nothing for this time.
 const REPLICA_STALL: Duration = Duration::from_secs(60);
-/// A limit is exhausted if something has waited for it for this time.
+/// A resource limit is reported as exhausted once work has waited this long for capacity.
 const LONG_WAIT: Duration = Duration::from_secs(30);
-/// These faults tell why a replica copies nothing, so it does not count as stalled too.
+/// The faults that already explain why a replica makes no progress, so that it is not also reported as stalled.
 const CAUSES: [FaultKind; 4] =
     [FaultKind::ReplicaDiverged, FaultKind::ReplicaDamaged, FaultKind::PartitionReadOnly, FaultKind::DiskStalled];
 
-/// The replicas that should be catching up.
+/// The last observed log end offset of each out-of-sync replica, used to detect replicas that make no progress.
 #[derive(Debug, Default)]
 pub(crate) struct Progress(HashMap<PartitionId, LastEnd>);
 
 #[derive(Debug, Clone, Copy)]
 struct LastEnd {
-    /// `None` while the log is not open.
+    /// The replica's log end offset at the last check; `None` while the log is not open.
     end: Option<Offset>,
     since: Instant,
 }
 
 impl PartitionRegistry {
-    /// This is a task of its own, because the other checks of the node's health wait for the disk.
+    /// Periodically checks for stalls. This is a separate task, because the other health checks wait for the disk.
     pub(super) async fn watch_for_stalls(self: Arc<Self>) {
         let mut progress = Progress::default();
         loop {
@@ -45,7 +45,7 @@ impl PartitionRegistry {
         }
     }
 
-    /// Raises and clears the faults for stalls.
+    /// Raises or clears the health faults for stalled replicas and exhausted resource limits.
     pub(crate) fn find_stalls(&self, progress: &mut Progress, now: Instant) {
         self.find_stalled_replicas(progress, now);
 
@@ -89,8 +89,8 @@ impl PartitionRegistry {
         }
 
         let detail = |end: &Option<Offset>| match end {
-            Some(end) => format!("it is out of sync, and has stayed at offset {end} for more than a minute"),
-            None => "it has waited for more than a minute for the node to open its log".to_owned(),
+            Some(end) => format!("the replica is out of sync, stuck at offset {end} for more than a minute"),
+            None => "the replica has waited more than a minute for the node to open its log".to_owned(),
         };
         let raised = stalled.iter().filter(|(reporter, _, end)| reporter.raise(FaultKind::ReplicaStalled, detail(end)));
         if let partitions @ 1.. = raised.count() {
@@ -100,7 +100,8 @@ impl PartitionRegistry {
         metrics::gauge!("tidegate_replicas_stalled").set(count as f64);
     }
 
-    /// Whether this node's replica is out of sync, and no known fault of a node keeps it so.
+    /// Whether this node's replica is out of sync although it should be able to catch up: this node and the leader are
+    /// online, and this node's disk is not full.
     fn should_catch_up(&self, image: &MetadataImage, state: &PartitionState) -> bool {
         let me = self.config.node_id;
         let is_online = |node| image.online_since(node).is_some();
@@ -111,7 +112,8 @@ impl PartitionRegistry {
             && self.store.why_full().is_none()
     }
 
-    /// The status of the node's limits. If a kind has several, it has the use of the fullest one and all waiters.
+    /// The status of each kind of limit. For a kind with several limits, this reports the usage of the fullest limit
+    /// and the total number of waiters.
     fn limit_statuses(&self, now: Instant) -> BTreeMap<LimitKind, LimitStatus> {
         let mut statuses = BTreeMap::<_, LimitStatus>::new();
         let mut add = |limit: &Limit| {

@@ -1,5 +1,4 @@
-//! Opening every log when the node starts, with its progress in the log and the metrics, and closing them when it
-//! stops.
+//! Opens all logs at startup and closes them at shutdown. Startup progress is reported in log messages and metrics.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -18,12 +17,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use super::registry::{PartitionRegistry, Slot, Slots};
 use crate::partition::Partition;
 
-/// The interval at which the metrics are set.
+/// How often the log recovery metrics are updated during startup.
 const METRICS_INTERVAL: Duration = Duration::from_millis(500);
-/// Intervals between two log lines.
+/// The number of metric updates between two log messages about the startup progress.
 const INTERVALS_PER_LOG_LINE: u32 = 10;
 
-/// Partitions that are closed at the same time.
+/// The number of partitions that are closed concurrently.
 const CLOSING_MAX: usize = 64;
 
 impl PartitionRegistry {
@@ -93,14 +92,14 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    /// Waits until all replicas of metadata `version` are open, and have begun its roles or later ones.
+    /// Waits until all of this node's replicas are open, and lead or follow as of metadata `version` or later.
     #[cfg(test)]
     pub(crate) async fn wait_for_roles(&self, version: u64) {
         self.wait_for_version(version).await;
         self.wait_for_open_roles(version).await;
     }
 
-    /// Waits until the partitions that are open already have begun the roles of metadata `version`, or later ones.
+    /// Waits until the replicas that are already open lead or follow as of metadata `version` or later.
     pub(crate) async fn wait_for_open_roles(&self, version: u64) {
         self.wait_for_assignments(version).await;
         for (topic, partition) in self.all_open() {
@@ -140,11 +139,11 @@ impl PartitionRegistry {
             PreviousShutdown::Never => {}
             PreviousShutdown::Clean => tracing::info!("the node was stopped cleanly"),
             PreviousShutdown::Killed => {
-                tracing::info!("the node was not stopped but killed: what was written is there")
+                tracing::info!("the previous process was killed; all written records are intact")
             }
             PreviousShutdown::MachineDown => {
                 tracing::warn!(
-                    "the machine went down under the node: what no sync had covered (durability=replicated) may be gone"
+                    "the machine went down unexpectedly; unsynced records (durability=replicated) may be lost"
                 );
             }
         }
@@ -178,7 +177,7 @@ impl PartitionRegistry {
         }
     }
 
-    /// Returns the bytes that were read so far, and the number of partitions that are left.
+    /// Updates the log recovery metrics. Returns the bytes read so far, and the number of partitions left to open.
     fn set_recovery_metrics(&self) -> (u64, usize) {
         let read_bytes = self.store.recovered_bytes();
         let unopened = self.unopened.load(Ordering::Relaxed);
@@ -204,7 +203,7 @@ impl PartitionRegistry {
             _ => Ok(()),
         });
         if let Err(error) = saved {
-            tracing::warn!(%error, "the stop was not noted; the next start takes it for a kill");
+            tracing::warn!(%error, "failed to record the clean shutdown; the next start will treat it as a kill");
         }
     }
 
@@ -220,7 +219,7 @@ impl PartitionRegistry {
             match partition.close().await {
                 Ok(synced) => Some((partition.id().clone(), synced)),
                 Err(error) => {
-                    tracing::error!(partition = %partition.id(), %error, "not closed cleanly");
+                    tracing::error!(partition = %partition.id(), %error, "the log was not closed cleanly");
                     None
                 }
             }

@@ -12,11 +12,11 @@ use tokio::sync::oneshot;
 
 use crate::limits::Permits;
 
-/// When a produce is answered.
+/// When a produce request is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Acks {
-    /// When it is queued. The write may still fail.
+    /// As soon as the append is queued. The write may still fail.
     None,
     /// After the leader's write, before any sync.
     Leader,
@@ -29,21 +29,22 @@ pub enum Acks {
 /// The records of one request for one partition. They stay together in the log.
 #[derive(Debug)]
 pub enum Payload {
-    /// Records that have no batch yet. Records without a producer share batches with those of other requests.
+    /// Records that are not in a record batch yet. If they have no producer id, they may share a batch with other
+    /// requests' records.
     Records {
-        /// The records.
         set: RecordSet,
-        /// How a retry is recognised.
+        /// The producer id, epoch and sequence by which a retry is recognised.
         producer: Option<ProducerSequence>,
     },
-    /// Validated batches. They are written as they are, all or none.
+    /// Validated record batches, which are not merged with other requests' records. Either all are written or none.
     Batches(Vec<RecordBatch>),
-    /// The end of a transaction. The leader makes its batch, if it needs one.
+    /// A commit or abort marker. The leader writes a control batch for it only if its transaction is still open in this
+    /// partition.
     Marker(Marker),
 }
 
 impl Payload {
-    /// The stamp of each batch that has one, with its number of records.
+    /// The producer id, epoch and sequence of each idempotent batch, with its number of records.
     pub(crate) fn sequences(&self) -> impl Iterator<Item = (ProducerSequence, u32)> + '_ {
         let count = |records: u64| u32::try_from(records).unwrap_or(u32::MAX);
         let (records, batches) = match self {
@@ -56,7 +57,7 @@ impl Payload {
             .chain(batches.iter().filter_map(move |batch| Some((batch.producer()?, count(batch.record_count())))))
     }
 
-    /// The offset at which copied batches have to be written; `None` for other payloads.
+    /// The original offset that batches copied from another log must keep; `None` for other payloads.
     pub(crate) fn required_offset(&self) -> Option<Offset> {
         match self {
             Self::Records { .. } | Self::Marker(_) => None,
@@ -64,7 +65,7 @@ impl Payload {
         }
     }
 
-    /// The batches that a leader would write if no other request shared them.
+    /// Converts the payload into record batches, without merging it with the records of other requests.
     pub(crate) fn into_batches(self) -> Vec<RecordBatch> {
         let (set, producer) = match self {
             Self::Records { set, producer } => (set, producer),
@@ -96,34 +97,35 @@ pub struct AppendReceipt {
     pub base_offset: Offset,
     /// Offset of the last record.
     pub last_offset: Offset,
-    /// The time that the records were stamped with, if the topic is `LogAppendTime`.
+    /// The timestamp assigned to the records, if the topic uses `LogAppendTime`.
     pub append_time: Option<Timestamp>,
     /// The topic's durability when the records were written. Its config may have changed since the request arrived.
     pub durability: Durability,
-    /// Which request has written the records.
+    /// Whether this request wrote the records or was a duplicate.
     pub origin: DuplicateStatus,
-    /// How long the partition remembers the request's key, in ms; `None` if the request has no key.
+    /// How long the partition remembers the request's idempotency key, in ms; `None` if the request has none.
     pub key_window_ms: Option<i64>,
 }
 
 impl AppendReceipt {
-    /// The receipt with the current window of keys, if the request has a key. Each write may shorten the window.
+    /// Updates `key_window_ms`, the time for which the partition remembers idempotency keys, because any write may
+    /// shorten that time. Does nothing if the request has no idempotency key.
     #[must_use]
     pub(crate) fn with_key_window(self, window_ms: impl FnOnce() -> i64) -> Self {
         Self { key_window_ms: self.key_window_ms.map(|_| window_ms()), ..self }
     }
 }
 
-/// Which request has written the records of an [`AppendReceipt`].
+/// Whether the records of an [`AppendReceipt`] were written by this request or by an earlier copy of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DuplicateStatus {
-    /// This request.
+    /// This request wrote the records.
     Written,
-    /// An earlier copy of the request. The offsets are those of the copy.
+    /// The request is a duplicate. The receipt has the original's offsets.
     Replayed,
-    /// An earlier copy, whose offsets the partition no longer knows or which are not consecutive. The offsets of the
-    /// receipt mean nothing.
+    /// The request is a duplicate, but the original's offsets are no longer known or are not consecutive. The receipt's
+    /// offsets are meaningless.
     Forgotten,
 }
 
@@ -148,7 +150,7 @@ impl PendingAppend {
         match tokio::time::timeout(timeout, self.result).await {
             // Only a lookup has no receipt.
             Ok(Ok(result)) => result?.ok_or(Error::WriteTimeout),
-            // The partition was closed before the append was answered: the records may have been written.
+            // The partition was closed before the append completed: the records may have been written.
             Ok(Err(_)) | Err(_) => Err(Error::WriteTimeout),
         }
     }
@@ -157,36 +159,38 @@ impl PendingAppend {
     pub fn detach(self) {}
 }
 
-/// `Ok(None)` only answers a lookup that has found nothing.
+/// The result of an append or a duplicate lookup. `Ok(None)` means that a lookup found nothing.
 pub(crate) type AppendResult = Result<Option<AppendReceipt>, Error>;
 
-/// The stamp of each batch that has one, with its number of records. Empty if a retry of the request cannot be
-/// recognised.
+/// The producer id, epoch and sequence of each idempotent batch, with its number of records. Empty if a retry of the
+/// request cannot be recognised.
 pub(crate) type BatchSequences = Vec<(ProducerSequence, u32)>;
 
 /// An append in the queue of a partition.
 #[derive(Debug)]
 pub(crate) struct Append {
     pub(crate) sequences: BatchSequences,
-    /// `None` is a lookup: it finds an earlier copy of the request, and writes nothing.
+    /// The records to write; `None` for a duplicate lookup, which only searches for an earlier copy of the request.
     pub(crate) payload: Option<Payload>,
     /// The size of the payload.
     pub(crate) bytes: usize,
-    /// Whether the append has waited long enough for earlier records of its producer.
+    /// Whether the append has already waited in vain for its producer's earlier sequences, and must not wait again.
     pub(crate) was_buffered: bool,
-    /// Whether its producer sends all batches for the partition on one connection.
+    /// Whether the producer sends all its batches for this partition on one connection, so that they arrive in order.
     pub(crate) is_in_order: bool,
-    /// The number of the topic's partitions that the gateway has known, if the way of a retry depends on it.
+    /// The topic's partition count when the records were routed. It is set if adding partitions could send a retry to a
+    /// different partition.
     pub(crate) known_partitions: Option<u32>,
-    /// The condition: the log has reached this offset, and has no record from there on.
+    /// Makes the append conditional: the log must have reached this offset, and must have no record at or after it.
     pub(crate) expected_offset: Option<Offset>,
-    /// Comes with a transactional batch of one of Kafka's clients.
+    /// For a transactional batch from a Kafka client, the proof that the coordinator has this partition in the open
+    /// transaction (KIP-890).
     pub(crate) guard: Option<VerificationGuard>,
     pub(crate) reply: AppendReply,
     pub(crate) redirect: Option<Box<dyn Redirect>>,
 }
 
-/// Takes an append that a partition has not written when its leadership ends.
+/// Forwards an unwritten append to the next leader when this node loses the leadership.
 pub(crate) trait Redirect: std::fmt::Debug + Send {
     fn forward(self: Box<Self>, payload: Payload, bytes: usize, expected_offset: Option<Offset>, reply: AppendReply);
 }
@@ -207,13 +211,15 @@ impl Append {
         }
     }
 
-    /// The batch of a transaction, which is an append of its own. Appends without stamps are not checked.
+    /// Returns the append's batch if it is transactional, in which case it is the append's only batch. Returns `None`
+    /// if `sequences` is empty, which exempts a coordinator's own appends from the transaction checks.
     pub(crate) fn transactional_batch(&self) -> Option<&RecordBatch> {
         let Some(Payload::Batches(batches)) = &self.payload else { return None };
         batches.first().filter(|batch| batch.is_transactional() && !self.sequences.is_empty())
     }
 
-    /// Passes the append on to the next leader if it may be, or else answers it with `error`.
+    /// Forwards the append to the next leader if it has both a payload and a `redirect`. Fails any other append with
+    /// `error`.
     pub(crate) fn turn_away(self, error: &Error) {
         match self.redirect.zip(self.payload) {
             Some((redirect, payload)) => redirect.forward(payload, self.bytes, self.expected_offset, self.reply),
@@ -237,8 +243,7 @@ impl Append {
     }
 }
 
-/// The way back to the caller of an append. Dropping it returns what the partition and the node have admitted for the
-/// append.
+/// The channel for an append's result. Dropping it releases the append's permits in the partition and on the node.
 #[derive(Debug)]
 pub(crate) struct AppendReply {
     pub(crate) acks: Acks,
@@ -252,12 +257,12 @@ impl AppendReply {
         (Self { acks, result: sender, _admitted: admitted }, result)
     }
 
-    /// Sends the result. The caller may no longer wait for it.
+    /// Sends the append's result. The result is discarded if the receiver has stopped waiting.
     pub(crate) fn send(self, result: Result<AppendReceipt, Error>) {
         let _ = self.result.send(result.map(Some));
     }
 
-    /// Answers a lookup: the partition does not have the request.
+    /// Completes a duplicate lookup that found nothing.
     pub(crate) fn send_not_found(self) {
         let _ = self.result.send(Ok(None));
     }

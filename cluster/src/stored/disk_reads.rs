@@ -13,22 +13,23 @@ use crate::limits::{Limit, LimitKind, Permits};
 
 const THREAD_WAIT: Duration = Duration::from_secs(60);
 
-/// The limit belongs to the process, as the threads do.
+/// Limits the number of concurrent disk reads. It is process-wide, like the read threads.
 static THREADS: LazyLock<Limit> = LazyLock::new(|| Limit::new(LimitKind::DiskReads, READ_THREADS_MAX).with_metrics());
 
-/// In whose share of the threads a read counts.
+/// On whose behalf a disk read runs. Owners take turns, so that one owner's backlog does not delay the others.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ReadOwner {
-    /// Followers, and the node's checks of its logs.
+    /// Reads for followers, and for the node's own checks of its logs.
     Node,
-    /// The searches for an offset in the partition with this key.
+    /// Offset lookups in one partition. The number identifies the partition.
     Search(usize),
-    /// The caller with this [`Limit::owner_key`].
+    /// Reads for one client user, identified by [`Limit::owner_key`].
     Caller(usize),
 }
 
 impl ReadOwner {
-    /// A caller's key is an address, so it is neither 0 nor 1.
+    /// Returns the limit in which this owner's reads wait for a thread. A client's key is a memory address, so it
+    /// cannot collide with the fixed keys 0 and 1.
     fn sub_limit(self) -> Limit {
         match self {
             Self::Node => THREADS.class_limit(0),
@@ -37,8 +38,8 @@ impl ReadOwner {
         }
     }
 
-    /// Runs `read` on a thread that may wait for the disk. The wait for the thread has its own task, because a caller
-    /// that is busy with a slow client would leave its permit unused.
+    /// Runs `read` on a thread that may wait for the disk. A separate task waits for a free thread, because the caller
+    /// may be busy with a slow client when its turn comes, and would then reserve a thread without using it.
     pub(crate) async fn read<T: Send + 'static>(self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
         run(self.wait_and_read(read)).await.map_err(|error| cancelled(&error))?
     }
@@ -54,7 +55,8 @@ fn cancelled(error: &JoinError) -> Error {
     Error::Internal(format!("a read was cancelled: {error}"))
 }
 
-/// Starts a read of file ranges with this [`owner`](tidegate_storage::FileRange::owner).
+/// Starts `read` on a disk read thread, in the queue of the user that [`owner`](tidegate_storage::FileRange::owner)
+/// identifies.
 pub fn start_read<T: Send + 'static>(
     owner: usize,
     read: impl FnOnce() -> io::Result<T> + Send + 'static,

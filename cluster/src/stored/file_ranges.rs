@@ -1,4 +1,4 @@
-//! Stored batches as ranges of open files: they are sent without being read into memory.
+//! Represents stored batches as ranges of open files, so that they can be sent without being read into memory.
 
 use std::sync::Arc;
 
@@ -8,12 +8,13 @@ use tidegate_storage::FileRange;
 use super::disk_reads::ReadOwner;
 use crate::limits::Limit;
 
-/// Copying this many bytes takes about as long as sending one more range.
+/// The size below which copying a file range is cheaper than sending it with its own `sendfile` call.
 const SMALL_RANGE_BYTES: u64 = 32 << 10;
-/// Sending this many ranges takes about as long as passing a read to another thread.
+/// If a read has at most this many file ranges, they are not copied into memory just because they are small. Copying
+/// needs a read on another thread, which takes about as long as this many `sendfile` calls.
 const FEW_RANGES: u64 = 4;
 
-/// Whole batches, back to back, in one file or in several. The files stay open. Cheap to clone.
+/// Whole record batches as byte ranges of open segment files, so that they can be sent without copying. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct FileRanges {
     ranges: Arc<[FileRange]>,
@@ -26,8 +27,8 @@ impl FileRanges {
         Self { ranges: ranges.into(), bytes }
     }
 
-    /// Counts the files of sealed segments in `limit`, until the last piece of the ranges is dropped. Returns their
-    /// number. One read counts for half of the limit at most, so that it always fits when it is alone.
+    /// Counts the open files of sealed segments against `limit` until the last piece of the ranges is dropped, and
+    /// returns their number. One read counts for at most half the limit, so that it always fits on an idle node.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -42,8 +43,8 @@ impl FileRanges {
         Ok(files)
     }
 
-    /// Counts the active segment too, for a response that cannot count it later, when the log closes it. All responses
-    /// that read the same segment share one permit.
+    /// Also counts the active segment's file against `limit`. This is for responses that cannot start counting it
+    /// later, when the log closes the segment. All responses that read the same segment share one permit.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -57,7 +58,7 @@ impl FileRanges {
         self.bytes
     }
 
-    /// Whether `sendfile` can send all ranges: each belongs to a file of the operating system.
+    /// Whether every range lies in a real operating system file, which `sendfile` requires.
     pub fn can_be_sent(&self) -> bool {
         self.ranges.iter().all(|range| range.handle().is_some())
     }
@@ -83,18 +84,18 @@ impl FileRanges {
     }
 }
 
-/// The iterator of [`FileRanges::pieces`].
+/// An iterator that splits file ranges into smaller ranges of a maximum size; see [`FileRanges::pieces`].
 #[derive(Debug)]
 pub struct Pieces {
     ranges: Arc<[FileRange]>,
     next: usize,
-    /// What is left of the range before `next`.
+    /// The remainder of the current range.
     rest: Option<FileRange>,
     bytes_max: u64,
 }
 
 impl Pieces {
-    /// The next pieces, which together are no longer than one may be.
+    /// Returns the next file ranges to send, up to a combined length of `bytes_max`.
     pub fn next_group(&mut self) -> Option<Vec<FileRange>> {
         let mut group = Vec::new();
         let mut room = self.bytes_max;

@@ -1,4 +1,4 @@
-//! Stored batches that are read from a log: into memory, or as ranges of its files.
+//! The types for appending batches to a log, and for reading stored batches into memory or as file ranges.
 
 pub mod append;
 mod disk_reads;

@@ -1,4 +1,4 @@
-//! Reading stored batches from a log, into memory or as ranges of files.
+//! Reads stored batches from a log, either into memory or as file ranges.
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
@@ -10,18 +10,19 @@ use super::disk_reads::ReadOwner;
 use super::file_ranges::FileRanges;
 use crate::limits::{Limit, Permit};
 
-/// The batches with offsets in `[from, to)`: up to `max_bytes`, but at least one unless that is aborted.
+/// Selects the batches with offsets in `[from, to)`, up to `max_bytes`. The first batch is returned even if it exceeds
+/// `max_bytes`. A `read_committed` read omits aborted batches, so its result can be empty.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadRange {
     pub(crate) from: Offset,
-    /// For committed records, at most the last stable offset.
+    /// The exclusive end offset. When only committed records are read, it must not exceed the last stable offset.
     pub(crate) to: Offset,
     pub(crate) max_bytes: usize,
     pub(crate) isolation: Isolation,
 }
 
 impl ReadRange {
-    /// The range with its aborted batches.
+    /// Creates a range that includes aborted batches.
     pub(crate) fn uncommitted(from: Offset, to: Offset, max_bytes: usize) -> Self {
         Self { from, to, max_bytes, isolation: Isolation::Uncommitted }
     }
@@ -29,22 +30,22 @@ impl ReadRange {
 
 /// Whole batches of a log, back to back: [`Bytes`] in memory, or [`FileRanges`].
 pub(crate) trait Batches: Default + Send + 'static {
-    /// The memory that this many bytes of batches take.
+    /// How much memory to reserve for reading `bytes` of batches in this representation.
     fn memory(bytes: usize) -> usize;
 
-    /// Finds the batches of a range.
+    /// Reads the batches in an offset range into memory, or locates them in their files.
     fn find(reader: &LogReader, range: ReadRange, mode: ReadMode) -> Result<Found<Self>, tidegate_storage::Error>;
 
-    /// Takes batches that have come from another node; `None` if they have to be in files.
+    /// Wraps batches received from another node. Returns `None` if this type can only refer to files.
     fn of_memory(batches: Bytes) -> Option<Self>;
 
-    /// The bytes of batches in memory.
+    /// The batches' bytes if they are in memory; `None` for file ranges.
     fn in_memory(&self) -> Option<&Bytes>;
 
     /// Length in bytes.
     fn length(&self) -> usize;
 
-    /// Gives `permit` back when the last clone of the batches is dropped.
+    /// Attaches `permit`, which is released when the last clone of the batches is dropped.
     fn counted(self, permit: Permit) -> Self;
 }
 
@@ -54,7 +55,7 @@ pub(crate) enum Found<T> {
     Batches(T, Offset),
     /// The batches are not in the page cache, and [`ReadMode::Cached`] does not wait for the disk.
     WouldBlock,
-    /// The log starts after the first offset: the records were trimmed.
+    /// The requested offset is below the log start offset, because its records were deleted.
     Trimmed,
 }
 
@@ -103,7 +104,7 @@ impl Batches for Bytes {
 }
 
 impl Batches for FileRanges {
-    /// None: it depends on how the files are sent, so the sender counts it.
+    /// Always 0. The memory use depends on how the files are sent, so the sender accounts for it.
     fn memory(_bytes: usize) -> usize {
         0
     }
@@ -144,11 +145,11 @@ impl AsRef<[u8]> for CountedBytes {
     }
 }
 
-/// Reads batches, and the offset that follows them; `None` if the start is trimmed. Cached batches are read at
-/// once, others on a thread that may wait for the disk.
+/// Reads batches, and returns them with the next offset; `None` if the range starts below the log start offset. Batches
+/// in the page cache are read immediately, and others on a thread that may wait for the disk.
 ///
 /// # Errors
-/// [`Error::Overloaded`] if `in_flight` has no room for the bytes; else the disk's.
+/// [`Error::Overloaded`] if `in_flight` has no room for the bytes; or a disk error.
 pub(crate) async fn read<T: Batches>(
     reader: &LogReader,
     range: ReadRange,
@@ -164,12 +165,12 @@ pub(crate) async fn read<T: Batches>(
     Ok(Some((batches.counted(permit), next_offset)))
 }
 
-/// As [`read`], for the node's own work, which limits its memory itself.
+/// Like [`read`], but without a memory limit, for internal work that limits its own memory.
 pub(crate) async fn find<T: Batches>(reader: &LogReader, range: ReadRange) -> Result<Option<(T, Offset)>, Error> {
     find_with(reader, ReadOwner::Node, move |reader, mode| T::find(reader, range, mode)).await
 }
 
-/// As [`find`], for the batches of [`LogReader::locate_records`].
+/// Like [`find`], but omits batches that have no record or marker in the range; see [`LogReader::locate_records`].
 pub(crate) async fn find_records(
     reader: &LogReader,
     range: ReadRange,

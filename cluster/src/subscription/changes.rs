@@ -1,4 +1,4 @@
-//! Waiting for a change in any of many partitions, with one task. Partitions that have not changed are not looked at.
+//! Lets one task wait for a change in any of many partitions, without polling the unchanged partitions.
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -11,7 +11,7 @@ use crate::partition::PartitionOffsets;
 /// A partition that has changed since it was last reported, or has been closed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Change {
-    /// The partition, as in [`PartitionChanges::add`].
+    /// The index under which the partition was registered with [`PartitionChanges::add`].
     pub(super) index: usize,
     pub(super) is_closed: bool,
 }
@@ -22,10 +22,10 @@ struct Watcher {
     offsets: watch::Receiver<PartitionOffsets>,
 }
 
-/// Reports changes of the offsets of partitions, trims included.
+/// Reports which of many partitions have new offsets, including a new log start offset.
 #[derive(Debug, Default)]
 pub(super) struct PartitionChanges {
-    /// Watchers that are not in `watched` yet: a fetch that does not wait needs none there.
+    /// Watchers that have not been added to `watched` yet. Adding them is deferred until a fetch has to wait.
     idle: Vec<Watcher>,
     watched: Option<FuturesUnordered<BoxFuture<'static, (Watcher, bool)>>>,
 }

@@ -1,7 +1,7 @@
-//! The records that a node has read for its queues.
+//! Caches the decoded records that a node has read for its queues.
 //!
-//! Workers get a few records at a time, and a log is read in whole batches. Without this cache, a batch of 1,000
-//! records would be read, checked and unpacked up to 1,000 times.
+//! Workers receive a few records at a time, but a log is read in whole batches. Without this cache, a batch of 1,000
+//! records would be read, checked and decompressed up to 1,000 times.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::{Bound, Range};
@@ -15,13 +15,13 @@ use tidegate_types::{BatchError, Codec, Offset, Record, StoredBatch, StoredBatch
 
 use super::{LogHandle, LogVersion};
 
-/// The memory of all chunks of a node.
+/// The memory limit of the node's cache of decoded records for queues, in bytes.
 const BYTES_MAX: usize = 64 << 20;
 
-/// The committed records at some offsets of a log.
+/// The decoded, committed records in one offset range of a log.
 #[derive(Debug)]
 pub(crate) struct Chunk {
-    /// An offset in this range without a record is a marker, aborted, or compacted.
+    /// The offsets that this cache entry covers. Those without a record were transaction markers, aborted or compacted.
     pub(crate) offsets: Range<Offset>,
     batches: Vec<Records>,
     places: Vec<Place>,
@@ -36,13 +36,13 @@ struct Place {
 }
 
 impl Chunk {
-    /// Checks and unpacks the batches that a read of `offsets` has returned. The chunk ends before a damaged batch, and
-    /// when it has unpacked `max_bytes`.
+    /// Builds a cache entry by checking and decompressing the batches read from `offsets`. The entry ends before a
+    /// damaged batch, or once `max_bytes` have been decompressed.
     ///
     /// # Errors
     /// The first batch is damaged.
     pub(crate) fn decode(batches: &[u8], offsets: Range<Offset>, max_bytes: usize) -> Result<Self, BatchError> {
-        // The original counts as a request in flight for as long as it exists.
+        // Copy the bytes, because the original buffer counts as in flight for as long as it exists.
         let batches = Bytes::copy_from_slice(batches);
         let mut chunk = Self { offsets, batches: Vec::new(), places: Vec::new(), bytes: batches.len() };
 
@@ -69,7 +69,7 @@ impl Chunk {
         Ok(chunk)
     }
 
-    /// Returns the offset after a batch, and the bytes that it has unpacked.
+    /// Decodes a batch into this cache entry. Returns the offset after the batch, and the number of bytes decompressed.
     fn add(&mut self, batch: Result<StoredBatch, BatchError>) -> Result<(Offset, usize), BatchError> {
         let batch = batch?;
         let end = batch.header.last_offset().next();
@@ -91,25 +91,26 @@ impl Chunk {
         Ok((end, decompressed))
     }
 
-    /// The records from an offset on.
+    /// Iterates over the cached records at or after `offset`.
     pub(crate) fn records_from(&self, offset: Offset) -> impl Iterator<Item = Record<'_>> {
         let first = self.places.partition_point(|place| place.offset < offset);
         self.places[first..].iter().filter_map(|place| self.batches[place.batch].at(place.position))
     }
 }
 
-/// The chunks of a node, and its logs of partitions that other nodes lead.
+/// The node's cache of decoded records for queues, and its cached handles for logs that other nodes lead.
 #[derive(Debug, Default)]
 pub(crate) struct Chunks(Mutex<Kept>);
 
 #[derive(Debug, Default)]
 struct Kept {
-    /// By the offset after each chunk.
+    /// The cached ranges of decoded records, keyed by log and then by end offset.
     chunks: HashMap<LogVersion, BTreeMap<Offset, Arc<Chunk>>>,
-    /// The oldest first. A chunk that was read twice counts twice.
+    /// The order in which cache entries are evicted, oldest first. An entry that was read from the log twice appears
+    /// twice.
     arrivals: VecDeque<Arrival>,
     bytes: usize,
-    /// The number of the arrivals that the last sweep has left.
+    /// How many entries of `arrivals` were already present at the last periodic cleanup. The next cleanup evicts them.
     swept: usize,
     logs: HashMap<PartitionRef, LogHandle>,
 }
@@ -142,7 +143,8 @@ impl Chunks {
         }
     }
 
-    /// Drops a chunk that no worker needs soon. It counts until its turn to go.
+    /// Drops a cached range of records that no queue worker will need soon. Its size still counts against the cache's
+    /// limit until its turn for eviction comes.
     pub(crate) fn forget(&self, log: LogVersion, end: Offset) {
         let Self(kept) = self;
         kept.lock().chunks.get_mut(&log).and_then(|chunks| chunks.remove(&end));
@@ -158,7 +160,7 @@ impl Chunks {
         kept.lock().logs.insert(of.clone(), log.clone());
     }
 
-    /// Drops the logs, and the chunks that the last sweep has left.
+    /// Cleans up the cache: drops all log handles, and the records that were already cached at the previous cleanup.
     pub(crate) fn sweep(&self) {
         let Self(kept) = self;
         let mut kept = kept.lock();

@@ -1,4 +1,4 @@
-//! What a subscription needs from its node.
+//! The node-wide state that subscriptions use to read logs.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::forward::{Leaders, Log, Logs};
 use crate::limits::Limit;
 use crate::membership::node_lease::NodeLease;
 
-/// The parts of the node that reads use.
+/// The node-wide state that fetches and subscriptions need to read logs.
 #[derive(Debug)]
 pub(crate) struct FetchContext {
     pub(crate) leaders: Arc<Leaders>,
     pub(crate) logs: Logs,
-    /// The whole limit for responses, in which the node's own reads count.
+    /// The node-wide limit on response memory. The node's internal reads count against it directly.
     pub(crate) memory: Limit,
     pub(crate) node_lease: Arc<NodeLease>,
     /// Cancelled when the node begins to stop.
@@ -27,7 +27,8 @@ pub(crate) struct FetchContext {
 }
 
 impl FetchContext {
-    /// Replaces `error` if the partition has been closed: its files may have been removed during the read.
+    /// Replaces a read `error` with the real cause if the partition was closed, because its files may have been removed
+    /// during the read.
     pub(crate) fn explain(&self, partition: &Log, error: Error) -> Error {
         let topic = &partition.id().topic;
         match partition.watch().has_changed() {

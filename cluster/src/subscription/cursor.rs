@@ -10,7 +10,8 @@ use crate::limits::Limit;
 use crate::partition::{Found, PartitionOffsets};
 use crate::stored::{Batches, ReadRange};
 
-/// The most reads in a row that find only markers and aborted records. The reader then gets the offset after them.
+/// The maximum number of consecutive reads that find only markers and aborted records. After that, the reader gets an
+/// empty result with the advanced offset.
 const EMPTY_READS_MAX: usize = 64;
 
 /// The next offset to read in a partition.
@@ -19,7 +20,7 @@ pub(super) struct Cursor {
     pub(super) partition: Log,
     /// The offset to read next.
     pub(super) next: Offset,
-    /// What `next` stands for, if a trim overtakes it.
+    /// The reader's start position, such as `Earliest`. It is resolved again if the record at `next` is deleted.
     pub(super) position: StartPosition,
     /// Bytes that can be read from `next`, as of the last check.
     pub(super) available: u64,
@@ -37,7 +38,7 @@ impl Cursor {
         self.position = StartPosition::Offset(next.get());
     }
 
-    /// Reads from `next`; `None` if that has been trimmed.
+    /// Reads batches from the cursor's next offset; `None` if the records at that offset have been deleted.
     pub(super) async fn read<T: Batches>(
         &self,
         bound: ReadBound,
@@ -76,7 +77,8 @@ impl Cursor {
         }))
     }
 
-    /// Passes the rest of the log without a read, if that has only markers and aborted records.
+    /// If the rest of the readable log contains only transaction markers and aborted records, returns an empty result
+    /// that advances the reader past them, without reading the log.
     pub(super) fn skip<T: Batches>(&self, bound: ReadBound) -> Option<Fetched<T>> {
         let offsets = self.partition.offsets();
         let passed = Fetched { next_offset: bound.end(offsets), ..self.without_batches(bound, offsets) };
@@ -101,7 +103,7 @@ impl Cursor {
     }
 }
 
-/// The headers of batches in memory. Batches in files have none.
+/// The headers of the batches if they are in memory. Yields nothing for file ranges.
 fn headers<T: Batches>(found: &Found<T>) -> impl Iterator<Item = BatchHeader> {
     let mut rest = found.batches.in_memory().map_or(&[][..], |bytes| &bytes[..]);
     std::iter::from_fn(move || {

@@ -1,4 +1,5 @@
-//! How long a request waited for new records. The client asked for that wait, so it is not part of the node's latency.
+//! Measures how long a request waits for new records. The client asked for that wait, so it is excluded from the node's
+//! latency.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -11,12 +12,12 @@ tokio::task_local! {
     static WAITED: Cell<Duration>;
 }
 
-/// Runs a request to its answer, and returns the answer with the time that the request waited for new records.
+/// Runs a request, and returns its response together with the time that it spent waiting for new records.
 pub fn measured<T>(request: impl Future<Output = T>) -> impl Future<Output = (T, Duration)> {
-    WAITED.scope(Cell::default(), request.map(|answer| (answer, WAITED.with(Cell::get))))
+    WAITED.scope(Cell::default(), request.map(|response| (response, WAITED.with(Cell::get))))
 }
 
-/// A request that waits for new records. It counts as waiting until this is dropped.
+/// A guard that measures how long a request waits for new records, so that latency metrics can exclude that time.
 pub(crate) struct FetchWait {
     waiting: Gauge,
     since: Instant,

@@ -1,4 +1,4 @@
-//! What a subscription is asked for, and what it returns.
+//! The parameters, results and errors of a read from a subscription.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 use crate::forward::Log;
 use crate::partition::PartitionOffsets;
 
-/// Up to where records are read.
+/// The offset up to which a reader may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ReadBound {
-    /// Records that are acknowledged, also in open and aborted transactions.
+    /// All acknowledged records, including those in open and aborted transactions.
     HighWatermark,
     /// Records below the first open transaction, without aborted ones. Markers may be left out.
     LastStable,
@@ -35,7 +35,8 @@ impl ReadBound {
         if self == Self::LastStable { Isolation::Committed } else { Isolation::Uncommitted }
     }
 
-    /// From here to [`ReadBound::end`], a reader needs no batch.
+    /// The offset after the last batch that must be sent to a reader. Nothing between there and [`ReadBound::end`] is
+    /// visible to the reader, so it can skip that range.
     pub(super) fn batches_end(self, offsets: PartitionOffsets) -> Offset {
         if self == Self::LastStable { offsets.batches_end } else { self.end(offsets) }
     }
@@ -56,10 +57,11 @@ pub struct FetchLimits {
     pub max_bytes: usize,
     /// Bytes of stored batches to wait for, in all partitions together.
     pub min_bytes: usize,
-    /// The time to wait for them.
+    /// The maximum time to wait for `min_bytes`.
     pub max_wait: Duration,
-    /// The number of offsets that the caller uses in each partition. Later batches are left out, unless these offsets
-    /// have none, or have a marker.
+    /// The maximum number of offsets that the caller will use from each partition. Batches beyond that range are
+    /// dropped from the result. They are kept if the range contains no batch or contains a transaction marker, because
+    /// it then holds fewer records than the caller wants.
     pub max_offsets: Option<u64>,
 }
 
@@ -67,26 +69,26 @@ pub struct FetchLimits {
 /// [`FileRanges`](super::FileRanges) to send with `sendfile`.
 #[derive(Debug, Clone)]
 pub struct Fetched<T = Bytes> {
-    /// The partition.
     pub partition: TopicPartition,
-    /// The offset from which it was read. The first batch may begin before it.
+    /// The offset at which the read started. The first batch may start before it.
     pub start: Offset,
-    /// Whole batches, back to back. In memory they count as bytes in flight until the last clone is dropped.
+    /// The record batches that were read. If they are in memory, they count against the memory limit for responses
+    /// until the last clone is dropped.
     pub batches: T,
     /// Whether this node has checked the CRCs of the batches.
     pub is_verified: bool,
-    /// The offset of the next read. It passes markers and aborted records, also if there are no batches.
+    /// The offset for the next read. It skips markers and aborted records, so it can advance even without batches.
     pub next_offset: Offset,
-    /// Records below it are acknowledged.
+    /// Records below this offset are acknowledged.
     pub high_watermark: Offset,
     /// No transaction is open below this offset.
     pub last_stable: Offset,
-    /// From this offset up to `last_stable`, a reader of committed records needs no batch.
+    /// The end of the batches that a `read_committed` reader must receive. It can skip from here to `last_stable`.
     pub batches_end: Offset,
-    /// Up to where the reader gets records.
+    /// Which of the partition's end offsets limits this reader.
     pub bound: ReadBound,
-    /// Whether all acknowledged records are below the high watermark. A new leader with too few replicas may not know
-    /// that.
+    /// Whether the leader knows that every acknowledged record is below `high_watermark`. It is false on a new leader
+    /// until its high watermark reaches the log end offset that it had when elected.
     pub is_end_known: bool,
     /// The earliest offset that the log holds.
     pub log_start: Offset,
@@ -95,23 +97,24 @@ pub struct Fetched<T = Bytes> {
 }
 
 impl<T> Fetched<T> {
-    /// Whether a reader at `next` has all records that it could get before this read.
+    /// Whether a reader at `next` has received every record that was readable before this read.
     pub fn is_caught_up(&self, next: Offset) -> bool {
         self.is_end_known && next >= self.end()
     }
 
-    /// The last stable offset, unless an earlier leader may have had a higher one.
+    /// The last stable offset; `None` while a new leader has not established its high watermark, because the previous
+    /// leader may have reported a higher offset.
     pub fn known_last_stable(&self) -> Option<Offset> {
         self.is_end_known.then_some(self.last_stable)
     }
 
-    /// The reader can get no record from this offset on.
+    /// The offset up to which this reader may read, such as the last stable offset for `read_committed`.
     pub fn end(&self) -> Offset {
         if self.bound == ReadBound::LastStable { self.batches_end } else { self.high_watermark }
     }
 }
 
-/// An error of [`Subscription::next`](super::Subscription::next). No position has moved.
+/// An error from [`Subscription::next`](super::Subscription::next). The failed read has not advanced any offset.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{error}")]
 pub struct FetchError {
@@ -119,7 +122,6 @@ pub struct FetchError {
     /// [`Subscription::seek`](super::Subscription::seek). `None` if the reason is the node: it is stopping
     /// ([`Error::Draining`]) or has no memory left ([`Error::Overloaded`]).
     pub partition: Option<TopicPartition>,
-    /// The reason.
     pub error: Error,
 }
 

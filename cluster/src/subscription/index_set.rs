@@ -1,8 +1,8 @@
-//! A set of the indexes of a subscription's cursors.
+//! A bit set that a subscription uses to track subsets of its cursors by index.
 
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// One bit for each index. Each fetch makes and drops several sets, and trees would cost much more.
+/// A set of indexes with one bit per index. A tree would be too slow, because each fetch creates several sets.
 #[derive(Debug, Default)]
 pub(super) struct IndexSet {
     words: Vec<u64>,
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// The set answers as a tree does, also across words.
+        /// The bit set behaves like a tree set, including across word boundaries.
         #[test]
         fn the_set_agrees_with_a_tree(steps: Vec<(bool, u8, u8)>) {
             let mut set = IndexSet::default();

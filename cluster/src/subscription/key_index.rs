@@ -1,8 +1,8 @@
-//! The offset of the latest record of each key. An index is built in memory when a reader needs it, and later readers
-//! only extend it.
+//! In-memory indexes from each key to the offset of its latest record. An index is built when a reader first needs it,
+//! and later readers only extend it.
 //!
-//! A full index covers only a part of its log. The reader then takes one part after the other, and gets a key once in
-//! each part.
+//! An index that reaches its memory limit covers only part of the log. The reader then processes the log part by part,
+//! and can receive a key once per part.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,37 +15,37 @@ use tidegate_types::{BatchError, Offset, StoredBatches};
 use super::log_handle::LogVersion;
 use crate::limits::{Limit, Permit};
 
-/// The memory of one index.
+/// The memory limit in bytes for one index from record keys to their latest offsets.
 const INDEX_BYTES: usize = 64 << 20;
-/// The offsets that a reader takes at a time. A slow reader keeps them for long.
+/// The maximum number of offsets returned at a time, because a slow reader holds the list for a long time.
 const LIST_OFFSETS_MAX: usize = 1 << 16;
-/// The memory of an entry without its key, with the free places of its table.
+/// The memory of an entry, excluding its key and including the hash table's unused slots.
 const ENTRY_BYTES: usize = 80;
 
-/// The records of a part of a log that are the latest ones of their keys.
+/// The offsets of each key's latest record within one offset range of a log.
 #[derive(Debug)]
 pub struct LatestOffsets {
-    /// Their offsets, ascending.
+    /// The records' offsets, in ascending order.
     pub offsets: Vec<Offset>,
-    /// The offset after the part.
+    /// The exclusive end of the offset range that this list covers.
     pub end: Offset,
-    /// None of their keys has a later record below this offset.
+    /// How far the log was indexed: none of the listed records has a newer record with its key below this offset.
     pub indexed_end: Offset,
     _memory: Permit,
 }
 
 type SharedIndex = Arc<tokio::sync::Mutex<KeyIndex>>;
 
-/// The indexes of a node.
+/// A node's in-memory indexes from each record key to the offset of its latest record.
 #[derive(Debug, Default)]
 pub(crate) struct KeyIndexes {
-    /// For each log, the index that began at its start.
+    /// For each log, the cached index that starts at the log start.
     kept: Mutex<HashMap<LogVersion, SharedIndex>>,
 }
 
 impl KeyIndexes {
-    /// An index that has the records from `from` on, or can be extended to them. A new one counts in `memory` until it
-    /// is dropped.
+    /// Returns a key index that covers the records from offset `from`, or can be extended to cover them. A new index
+    /// counts against the `memory` limit until it is dropped.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -73,7 +73,7 @@ impl KeyIndexes {
     }
 }
 
-/// The latest record of each key in `start..end`.
+/// Maps each record key to the offset of its latest record in the offset range `start..end`.
 #[derive(Debug)]
 pub(crate) struct KeyIndex {
     start: Offset,
@@ -125,7 +125,8 @@ impl KeyIndex {
         self.latest.len()
     }
 
-    /// The latest records from `from` on, at most [`LIST_OFFSETS_MAX`]. They count in `lists`.
+    /// The offsets of each key's latest record, starting at `from`, up to [`LIST_OFFSETS_MAX`]. Their memory counts
+    /// against `lists`.
     ///
     /// # Errors
     /// [`Error::Overloaded`].

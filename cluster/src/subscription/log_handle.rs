@@ -1,4 +1,5 @@
-//! The log of one partition, for readers that keep their own position and share what they read.
+//! A read handle for one partition's log, for readers that track their own position and share fetched data with each
+//! other.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -23,31 +24,32 @@ use crate::limits::Limit;
 use crate::partition::Found;
 use crate::stored::ReadRange;
 
-/// Identifies a log for as long as each of its offsets keeps its record.
+/// A cache key for data read from a log. Within one version, the record at an offset never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LogVersion {
     topic: TopicId,
     partition: PartitionIndex,
     epoch: LeaderEpoch,
     repairs: u32,
-    /// What was read before tombstones were removed may have the values that they delete, so later readers do not share
-    /// it.
+    /// The offset after the last tombstone that compaction has removed. It is part of the cache key, because data read
+    /// earlier may contain the deleted values.
     tombstone_horizon: Offset,
-    /// The number of holes.
+    /// The number of holes, which are offset ranges that a restored backup did not contain.
     holes: usize,
-    /// Readers of committed records share nothing with other readers.
+    /// How far the reader may read. It is part of the cache key, so that isolation levels share no cached data.
     bound: ReadBound,
 }
 
-/// One version of a partition's log. Cheap to clone.
+/// A read handle for a partition's log. It becomes invalid when a record that it could read may have been replaced, for
+/// example after a log truncation. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct LogHandle {
     partition: Log,
     context: Arc<FetchContext>,
     version: LogVersion,
-    /// That of the topic when the log was opened.
+    /// The topic's metadata about restores and removed tombstones, as of when this handle was opened.
     history: Arc<TopicHistory>,
-    /// The epoch of the last leader, if the log was opened without one.
+    /// The last leader's epoch, if the partition had no leader when the log was opened.
     opened_after: Option<LeaderEpoch>,
 }
 
@@ -75,29 +77,28 @@ impl LogHandle {
         Self { partition, context, version, history, opened_after }
     }
 
-    /// The handle for a reader with this isolation. A new handle reads committed records.
+    /// Sets the handle's isolation level. By default, a handle reads only committed records.
     #[must_use]
     pub fn with_isolation(mut self, isolation: Isolation) -> Self {
         self.version.bound = isolation.into();
         self
     }
 
-    /// The partition.
     pub fn id(&self) -> &TopicPartition {
         self.partition.id()
     }
 
-    /// The version of the log.
     pub fn version(&self) -> LogVersion {
         self.version
     }
 
-    /// Whether a leader has described the log. Until then it seems empty, and no position can be looked up in it.
+    /// Whether a leader has reported the log's offsets. Until then the log appears empty, and no position can be looked
+    /// up in it.
     pub fn is_known(&self) -> bool {
         self.opened_after.is_none_or(|epoch| self.partition.epoch() > epoch)
     }
 
-    /// Whether the partition has no leader. The log reports a change when it has one again.
+    /// Whether the partition has no leader. Watchers of the log are notified when it has a leader again.
     pub fn is_offline(&self) -> bool {
         self.partition.is_offline_in(&self.context.metadata.borrow().image)
     }
@@ -109,19 +110,19 @@ impl LogHandle {
         }
     }
 
-    /// The position of a reader that begins at `next_offset`.
+    /// Combines `next_offset` with the leader epoch into a position from which a reader can resume.
     pub fn position(&self, next_offset: Offset) -> LogPosition {
-        // A routed log takes a new epoch only if it has kept all records.
+        // A routed log adopts a new epoch only if no records were lost.
         let epoch = if let Log::Routed(_) = self.partition { self.partition.epoch() } else { self.version.epoch };
         let LogVersion { topic, partition, tombstone_horizon, .. } = self.version;
         LogPosition { topic, partition, next_offset, epoch, tombstone_horizon }
     }
 
-    /// The offset after the last tombstone that was removed up to now. A reader compares it with its position after
-    /// each read.
+    /// The offset after the last tombstone that compaction has removed. A reader compares it with its position after
+    /// each read, to detect missed deletions.
     ///
     /// # Errors
-    /// [`Error::TopicRestoring`] during a restore, and after one that has left holes which this handle does not know.
+    /// [`Error::TopicRestoring`] during a restore, or if a restore has left offset gaps since this handle was opened.
     pub fn tombstone_horizon(&self) -> Result<Offset, Error> {
         let image = &self.context.metadata.borrow().image;
         let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.id == self.version.topic);
@@ -133,7 +134,7 @@ impl LogHandle {
         Ok(history.tombstone_horizon(self.version.partition))
     }
 
-    /// Whether [`LogHandle::tombstone_horizon`] can rise.
+    /// Whether the topic is compacted, so that tombstones can be removed and [`LogHandle::tombstone_horizon`] can rise.
     pub fn has_tombstone_horizon(&self) -> bool {
         let image = &self.context.metadata.borrow().image;
         image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact)
@@ -144,17 +145,17 @@ impl LogHandle {
         self.context.metadata.borrow().image.value_encoding(&self.id().topic)
     }
 
-    /// The end of the hole that has `offset`, else `offset`.
+    /// If `offset` lies in a range that a restored backup lacked, returns the end of that range, otherwise `offset`.
     pub fn after_hole(&self, offset: Offset) -> Offset {
         let hole = self.history.holes(self.version.partition, offset).first();
         hole.filter(|hole| hole.start <= offset).map_or(offset, |hole| hole.end)
     }
 
-    /// Where a reader continues. This is below its position if the log has lost its end since.
+    /// The offset at which a reader resumes. It is below the reader's position if the log has since been truncated.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows. [`Error::Cursor`] if
-    /// there is no other node that could know it.
+    /// [`Error::LeaderUnavailable`] if the position has a newer leader epoch than this node knows, or [`Error::Cursor`]
+    /// if there is no other node that could know that epoch.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
         if self.partition.is_behind(Seen::Epoch(position.epoch)) {
             self.readable()?;
@@ -186,8 +187,8 @@ impl LogHandle {
         Ok(start..self.version.bound.end(offsets))
     }
 
-    /// The end of [`LogHandle::readable`], if all acknowledged records are below the high watermark. A new leader with
-    /// too few replicas may not know that.
+    /// The end of [`LogHandle::readable`]. `None` while a new leader has not established its high watermark, because
+    /// acknowledged records may then lie beyond it.
     pub fn known_end(&self) -> Option<Offset> {
         let offsets = self.partition.offsets();
         offsets.known_end().map(|_| self.version.bound.end(offsets))
@@ -198,7 +199,7 @@ impl LogHandle {
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] for an offset after the log's end, [`Error::LeaderUnavailable`] if the position
-    /// depends on an unknown end, or the disk's.
+    /// depends on an unknown end, or a disk error.
     pub async fn resolve(&self, position: StartPosition) -> Result<Offset, Error> {
         self.readable()?;
         match resolve(&self.partition, position, OffsetReset::Error, self.version.bound, self.context.clock.wall())
@@ -211,18 +212,18 @@ impl LogHandle {
         }
     }
 
-    /// Reads up to `max_bytes` of acknowledged batches, but at least one, and the offset after them. `None` if `from`
-    /// has been deleted. A read ends before the next hole. Aborted batches are left out, so there may be none.
-    /// The batches count in `memory` until they are dropped.
+    /// Reads up to `max_bytes` of acknowledged batches, but at least one, and returns them with the next offset; `None`
+    /// if `from` has been deleted. A read stops at an offset gap left by a restore. Aborted batches are omitted, so the
+    /// result may be empty. The batches count against the `memory` limit until they are dropped.
     ///
     /// # Errors
-    /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
+    /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or a disk error.
     pub async fn read(&self, from: Offset, max_bytes: usize, memory: &Limit) -> Result<Option<(Bytes, Offset)>, Error> {
         let hole = self.history.holes(self.version.partition, from).iter().find(|hole| hole.start > from);
         let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
         let range = ReadRange { from, to: end, max_bytes, isolation: self.version.bound.isolation() };
         let found = self.partition.read::<Bytes>(range, &self.context.leaders, memory).await;
-        // If the read has passed nothing, compaction has removed all records up to the end.
+        // If the read did not advance, compaction has removed all records up to the end.
         let to_end =
             |Found { batches, next, .. }: Found<Bytes>| (batches, if next > from { next } else { end.max(from) });
         Ok(found.map_err(|error| self.explain(error))?.map(to_end))
@@ -233,7 +234,7 @@ impl LogHandle {
         self.partition.count_read(records, bytes);
     }
 
-    /// Replaces `error` by [`Error::TopicNotFound`] if the topic was deleted, also if another one has its name now.
+    /// Replaces `error` by [`Error::TopicNotFound`] if the topic was deleted, even if another one has its name now.
     pub fn explain(&self, error: Error) -> Error {
         let name = self.id().topic.as_str();
         let exists =
@@ -252,12 +253,12 @@ impl LogChanges {
         self.0.add(index, &log.partition);
     }
 
-    /// As [`LogChanges::add`].
+    /// Starts reporting changes of `log` under `index`, like [`LogChanges::add`].
     pub(crate) fn add_log(&mut self, index: usize, log: &Log) {
         self.0.add(index, log);
     }
 
-    /// As [`LogChanges::poll_next`], without waiting.
+    /// Returns the next changed log like [`LogChanges::poll_next`], or `None` instead of waiting.
     pub(crate) fn next_now(&mut self) -> Option<(usize, bool)> {
         self.0.next_now().map(|change| (change.index, change.is_closed))
     }

@@ -1,4 +1,4 @@
-//! Reading on from a position in one partition, or in thousands, with one task.
+//! Subscriptions let one task read continuously from one partition or from thousands.
 //!
 //! ```text
 //!   a partition changes ─> check its position and its readable bytes ─> enough in all partitions ─> read them in turn
@@ -41,36 +41,37 @@ use crate::forward::Log;
 use crate::limits::Limit;
 use crate::stored::{Batches, FileRanges};
 
-/// Reads on from a position in each of its partitions.
+/// A reader that keeps a position in each of its partitions and advances it with every read.
 #[derive(Debug)]
 pub struct Subscription {
     context: Arc<FetchContext>,
-    /// Counts the batches that are read.
+    /// The memory limit that fetched batches count against.
     memory: Limit,
     reset: OffsetReset,
     bound: ReadBound,
     cursors: Vec<Cursor>,
     changes: PartitionChanges,
-    /// Cursors to check before the next read: their partition has changed, or their position.
+    /// The partitions to check before the next read, because their offsets or the read position have changed.
     unchecked: IndexSet,
-    /// Cursors with bytes to read.
+    /// The partitions that have unread bytes, as indexes into `cursors`.
     readable: IndexSet,
-    /// Cursors with only markers and aborted records ahead. They end no wait, and move with the next read.
+    /// The partitions with only transaction markers and aborted records left to read. They do not wake a waiting
+    /// reader, but the next read skips those records.
     passable: IndexSet,
-    /// The sum of `available` over all cursors.
+    /// The total number of unread bytes in all subscribed partitions.
     available: u64,
-    /// The cursor that is read first by the next call.
+    /// The index of the partition with which the next read starts, so that partitions are read round-robin.
     turn: usize,
     #[cfg(test)]
     pub(crate) checks: Vec<usize>,
 }
 
 impl Subscription {
-    /// Finds the offsets of the start positions. `reset` applies whenever a partition's log does not hold the next
-    /// offset.
+    /// Creates a subscription and resolves its start positions to offsets. `reset` applies whenever the next offset is
+    /// outside a partition's log.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`], or the disk's.
+    /// [`Error::OffsetOutOfRange`], or a disk error.
     pub(crate) async fn new(
         context: Arc<FetchContext>,
         memory: &Limit,
@@ -105,9 +106,9 @@ impl Subscription {
         })
     }
 
-    /// Chooses the partition to read first by the next offsets: the same offsets give the same one. A reader that
-    /// subscribes anew for each request would otherwise begin with the same partition each time, and not reach the
-    /// others while that one has enough records.
+    /// Chooses the partition to read first as a function of the current offsets, so that the choice varies as the
+    /// reader advances. With a fixed first partition, a backlog there would starve the other partitions of a reader
+    /// that subscribes again for every request.
     pub(crate) fn begin_by_offsets(mut self) -> Self {
         let mut hasher = DefaultHasher::new();
         for cursor in &self.cursors {
@@ -118,15 +119,15 @@ impl Subscription {
         self
     }
 
-    /// Waits until `min_bytes` can be read in all partitions together, or `max_wait` has passed; then reads what there
-    /// is. Partitions take turns. Returns one entry for each partition that was read, none if there is nothing to read.
-    /// An entry without batches has passed markers or aborted records.
+    /// Waits until `min_bytes` are readable across all partitions or `max_wait` has passed, and then reads the
+    /// partitions round-robin. Returns one entry per partition that was read. An entry without batches means that
+    /// markers or aborted records were skipped.
     ///
-    /// Cancel safe: the positions move when the call returns.
+    /// Cancel safe: the positions advance only when the call returns.
     ///
     /// # Errors
-    /// Of a partition: [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`] after its deletion,
-    /// [`Error::LeaderUnavailable`] after it was closed, or the disk's. Of the node: [`Error::Overloaded`], or
+    /// For a partition: [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`] after its deletion,
+    /// [`Error::LeaderUnavailable`] after it was closed, or a disk error. For the node: [`Error::Overloaded`], or
     /// [`Error::Draining`] instead of waiting.
     pub async fn next(&mut self, limits: FetchLimits) -> Result<Vec<Fetched>, FetchError> {
         self.fetch(limits).await
@@ -140,7 +141,7 @@ impl Subscription {
         self.fetch(limits).await
     }
 
-    /// Goes on at `to` in `partition`, if the subscription has it.
+    /// Moves the position in `partition` to `to`, if the subscription includes that partition.
     pub fn seek(&mut self, partition: &TopicPartition, to: Offset) {
         if let Some(index) = self.cursors.iter().position(|cursor| cursor.partition.id() == partition) {
             self.cursors[index].move_to(to);
@@ -180,7 +181,7 @@ impl Subscription {
     async fn fetch<T: Batches>(&mut self, limits: FetchLimits) -> Result<Vec<Fetched<T>>, FetchError> {
         let deadline = Instant::now() + limits.max_wait;
         if self.cursors.len() > 1 {
-            // Or a partition that always has enough would keep the others from being read.
+            // Always collect changes first. Otherwise a partition that always has enough data would starve the others.
             self.take_changes()?;
         }
         loop {
@@ -228,9 +229,9 @@ impl Subscription {
         }
     }
 
-    /// Notes all changes up to now, without waiting.
+    /// Collects the pending notifications about changed partitions, without waiting.
     fn take_changes(&mut self) -> Result<(), FetchError> {
-        // One change each at most: partitions that change all the time must not keep this busy.
+        // At most one change per cursor, so that constantly changing partitions cannot keep this loop running.
         for _ in 0..self.cursors.len() {
             let Some(change) = self.changes.next_now() else { break };
             self.note(change)?;
@@ -249,7 +250,7 @@ impl Subscription {
     async fn check_changed(&mut self) -> Result<(), FetchError> {
         while let Some(index) = self.unchecked.first() {
             let checked = self.check(index).await;
-            // Afterwards, so that a cancelled call leaves it to the next one.
+            // Remove it only after the check, so that the next call repeats a cancelled check.
             self.unchecked.remove(index);
             match checked {
                 Ok(available) => self.set_available(index, available),
@@ -259,8 +260,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// Moves a cursor to where its position is now, if the log no longer holds its next offset. Returns the bytes that
-    /// can be read there.
+    /// Resolves a cursor's position again if its next offset is no longer in the log. Returns the number of bytes
+    /// readable from the cursor.
     async fn check(&mut self, index: usize) -> Result<u64, Error> {
         #[cfg(test)]
         self.checks.push(index);
@@ -286,7 +287,7 @@ impl Subscription {
         Ok(0)
     }
 
-    /// Reads readable partitions in turn until `max_bytes` are there, then moves their cursors.
+    /// Reads the partitions with unread data round-robin, up to `max_bytes` in total, and advances their positions.
     async fn read<T: Batches>(&mut self, limits: FetchLimits) -> Result<Vec<Fetched<T>>, FetchError> {
         let mut found = Vec::new();
         let mut left = limits.max_bytes;
@@ -327,7 +328,7 @@ impl Subscription {
         Ok(moved.collect())
     }
 
-    /// Leaves a partition out that cannot be read.
+    /// Excludes an unreadable partition from further reads, and returns its error.
     fn fail(&mut self, index: usize, error: Error) -> FetchError {
         if matches!(error, Error::Overloaded { .. }) {
             return FetchError { partition: None, error };

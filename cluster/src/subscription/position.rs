@@ -1,4 +1,4 @@
-//! Positions in a partition: where a subscription starts, and which offset belongs to a timestamp.
+//! Resolves start positions and offset queries, such as "earliest" or a timestamp, to offsets in a partition.
 
 use std::time::Duration;
 
@@ -25,10 +25,10 @@ pub enum StartPosition {
     Latest,
 }
 
-/// Where to go on if the log does not hold an offset (any more).
+/// Where to continue if the requested offset is outside the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
-    /// Nowhere: [`Error::OffsetOutOfRange`].
+    /// Fail with [`Error::OffsetOutOfRange`].
     #[default]
     Error,
     /// At the earliest record.
@@ -39,7 +39,7 @@ pub enum OffsetReset {
     Duration(Duration),
 }
 
-/// A question about a partition's offsets.
+/// An offset to look up in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetQuery {
     /// The earliest offset.
@@ -52,7 +52,7 @@ pub enum OffsetQuery {
     Timestamp(i64),
 }
 
-/// A partition's offsets, and the answer to an [`OffsetQuery`].
+/// A partition's offsets, and the result of an [`OffsetQuery`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetAnswer {
     /// The first offset that the log holds.
@@ -61,9 +61,10 @@ pub struct OffsetAnswer {
     pub latest: Offset,
     /// No transaction is open below this offset.
     pub last_stable: Offset,
-    /// The offset after the last plain or committed record below `last_stable`.
+    /// The offset after the last non-transactional or committed record below `last_stable`.
     pub records_end: Offset,
-    /// Whether the leader knows its end. Otherwise the three ends are only lower bounds.
+    /// Whether the leader has established its high watermark. If not, `latest`, `last_stable` and `records_end` are
+    /// only lower bounds.
     pub is_end_known: bool,
     /// The epoch of the partition's leader.
     pub leader_epoch: LeaderEpoch,
@@ -72,10 +73,11 @@ pub struct OffsetAnswer {
     pub answer: Option<(Offset, Option<Timestamp>)>,
 }
 
-/// Answers `query` from the plain and committed records below the last stable offset.
+/// Evaluates `query` over the non-transactional and committed records below the last stable offset.
 ///
 /// # Errors
-/// The disk's, or [`Error::LeaderUnavailable`] if the answer depends on an end that the leader does not know.
+/// A disk error, or [`Error::LeaderUnavailable`] if the result depends on a high watermark that the leader has not
+/// established yet.
 pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
     let offsets = partition.offsets();
     let PartitionOffsets { high_watermark: latest, last_stable, records_end, .. } = offsets;
@@ -105,7 +107,8 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
 }
 
 impl StartPosition {
-    /// What a reader that asks for this position has seen.
+    /// Returns how far a reader must already have read in order to request this position. A leader whose log ends
+    /// before that point may have been replaced.
     pub(crate) fn seen(self) -> Seen {
         if let Self::Offset(offset) = self { Seen::Offset(offset) } else { Seen::Nothing }
     }
@@ -115,7 +118,7 @@ impl StartPosition {
 ///
 /// # Errors
 /// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`];
-/// [`Error::LeaderUnavailable`] if the position depends on an end that the leader does not know; else the disk's.
+/// [`Error::LeaderUnavailable`] if the position depends on an end that the leader does not know; or a disk error.
 pub(crate) async fn resolve(
     partition: &Log,
     position: StartPosition,

@@ -1,4 +1,4 @@
-"""The client of Tidegate. `Tidegate` blocks, and `AsyncTidegate` is the same for asyncio."""
+"""The Python client for Tidegate. `Tidegate` is the blocking client, and `AsyncTidegate` is for asyncio."""
 
 from ._async import AsyncTidegate
 from ._errors import Reject, RetryAfter, TidegateError

@@ -17,7 +17,7 @@ from .api import AsyncApi
 
 
 class AsyncTidegate:
-    """`Tidegate` for asyncio, with the same arguments and methods."""
+    """The asyncio version of `Tidegate`, with the same arguments and methods."""
 
     def __init__(
         self,
@@ -39,20 +39,20 @@ class AsyncTidegate:
         await self.close()
 
     async def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> Delivery:
-        """Adds a record to its batch. Await the result to wait until the record is written."""
+        """Buffers a record to be sent in a batch. Await the returned `Delivery` to wait until it is written."""
         record = encode(value, options)
         if self._producer.is_full():
             await self._producer.until_room()
         return self._producer.add(asyncio.get_running_loop(), topic, record)
 
     async def flush(self) -> None:
-        """Waits until the records so far are written."""
+        """Waits until all records produced so far have been written."""
         await self._producer.flush()
 
     async def consume(
         self, topics: str | Sequence[str], *, group: str, **options: Unpack[GroupOptions]
     ) -> AsyncGenerator[Record, None]:
-        """Reads as a member of a group. A record is committed after the loop has asked for the next one."""
+        """Reads records in a consumer group. A record is committed only after the loop requests the next one."""
         async with contextlib.aclosing(self.batches(topics, group=group, **options)) as batches:
             async for batch in batches:
                 for record in batch.one_by_one():
@@ -61,7 +61,7 @@ class AsyncTidegate:
     async def batches(
         self, topics: str | Sequence[str], *, group: str, **options: Unpack[GroupOptions]
     ) -> AsyncGenerator[Batch, None]:
-        """As `consume`, with the records of one poll at a time."""
+        """Like `consume`, but yields the records of each poll as one batch."""
         member = self._join(topics, group, options)
         try:
             while (batch := await member.next_batch()) is not None:
@@ -72,7 +72,7 @@ class AsyncTidegate:
             await self._end(member)
 
     async def follow(self, topic: str, **options: Unpack[FollowOptions]) -> AsyncGenerator[Record, None]:
-        """Reads all partitions without a group, and then waits for new records."""
+        """Streams all partitions of a topic without a consumer group, and keeps waiting for new records."""
         follower = self._follow(topic, options)
         try:
             while page := await follower.next_page():
@@ -83,21 +83,22 @@ class AsyncTidegate:
             await self._end(follower)
 
     async def work(self, queue: str, handler: Callable[[Job], Awaitable[object]], **options: Unpack[WorkOptions]) -> None:
-        """Runs a handler for each job of a queue. When it is cancelled, the running handlers finish first."""
+        """Runs a handler for each job in a queue. If cancelled, waits for the running handlers to finish."""
         await Worker(self._transport, self._producer, queue, handler, options).run()
 
     @contextlib.asynccontextmanager
     async def transaction(self, batch: Batch | None = None) -> AsyncIterator[Transaction]:
-        """Commits what the block adds, unless that raises an error.
+        """Atomically commits everything that the `with` block adds, unless the block raises an exception.
 
-        `batch` is committed with it. If the transaction fails, try another one, or the group gets the batch again.
+        If `batch` is given, its offsets are committed in the same transaction. If the transaction fails, you can retry
+        with a new one; otherwise the batch is redelivered to the group.
         """
         transaction = Transaction(batch)
         yield transaction
         await self._commit(transaction)
 
     async def close(self) -> None:
-        """Leaves the groups, and waits until all records are written."""
+        """Leaves all consumer groups, and waits until all buffered records have been written."""
         try:
             await asyncio.gather(*map(self._end, list(self._readers)))
         finally:

@@ -1,15 +1,15 @@
-"""The errors of the client, and those with which a handler ends a job."""
+"""The client's error type, and the exceptions that a queue handler raises to reject or delay a job."""
 
 from collections.abc import Mapping
 from typing import Any
 
 
 class TidegateError(Exception):
-    """A call has failed.
+    """A request failed.
 
-    `code` is that of the node's problem, or one of the client's own: `unreachable`, `timeout`, `bad-answer`,
-    `token-failed` and `closed`. `problem` has all fields of the node's answer. With `may_have_effect`, the request may
-    have been carried out all the same.
+    `code` is the error code that the node returned, or one of the client's own: `unreachable`, `timeout`,
+    `unexpected-response`, `token-failed` and `closed`. `problem` holds all fields of the node's error response. If
+    `may_have_effect` is true, the request may have taken effect despite the error.
     """
 
     def __init__(
@@ -43,11 +43,11 @@ class TidegateError(Exception):
 
 
 class Reject(Exception):
-    """A handler raises this to make a dead letter of its job at once."""
+    """Raise this in a handler to dead-letter the job immediately, without further retries."""
 
 
 class RetryAfter(Exception):
-    """A handler raises this to choose the time until the next delivery, in place of the queue's backoff."""
+    """Raise this in a handler to retry the job after the given delay instead of the queue's backoff."""
 
     def __init__(self, seconds: float, reason: str = "") -> None:
         super().__init__(reason)

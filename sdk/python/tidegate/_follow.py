@@ -1,4 +1,4 @@
-"""Follows a topic over one stream, and opens another at its cursor when that breaks."""
+"""Reads a topic over a streaming HTTP response, and reconnects from the last cursor if the stream breaks."""
 
 import asyncio
 import json
@@ -14,25 +14,25 @@ from ._transport import Call, Operation, Transport, backoff, log, persist
 from .api import AsyncApi
 
 STREAM = Operation("GET", "/v1/topics/{topic}/stream", "always", False, None)
-# A node sends a sign of life far more often.
+# A stream that is silent for this long is reopened. A node sends keep-alives much more often.
 SILENCE_SECONDS = 45.0
 
 
 class FollowOptions(TypedDict, total=False):
-    # Where to begin. `state` is the latest record of each key. The default is `latest`.
+    # Where to start reading. `state` starts with the latest record of each key. The default is `latest`.
     start: Literal["earliest", "latest", "state"]
-    # In place of `start`: the `cursor` of a record, after which to go on.
+    # Resume after the record that had this `cursor`. Overrides `start`.
     cursor: str
-    # A CEL expression that is true for the wanted records.
+    # A CEL expression. Only records for which it is true are returned.
     filter: str
-    # The loop ends when it has caught up, and then has had no record for so many seconds.
+    # End the loop once it has caught up and then received no record for this many seconds.
     idle_timeout: float
-    # It is told of missing records. The default logs a warning.
+    # Called when records are missing, for example because of retention. By default, a warning is logged.
     on_gap: Callable[[Gap], object]
 
 
 class Page(NamedTuple):
-    """What has arrived together."""
+    """The records and gaps of one stream frame."""
 
     records: list[Record]
     gaps: list[Gap]
@@ -54,7 +54,7 @@ class Follower:
         self._is_closed = False
 
     async def next_page(self) -> Page | None:
-        """`None` when the idle time is over, or after `close`."""
+        """Returns the next page, or `None` after the idle timeout or `close`."""
         if self._idle_since is not None:
             self._idle_since = time.monotonic()
         while not self._is_closed:
@@ -75,7 +75,7 @@ class Follower:
         return None
 
     async def close(self) -> None:
-        """It also ends a `next_page` that waits."""
+        """Closes the stream, which also interrupts a pending `next_page`."""
         self._is_closed = True
         await self._end_stream()
 
@@ -94,7 +94,7 @@ class Follower:
         response = await (persist(lambda: self._transport.stream(call)) if self._has_begun else self._transport.stream(call))
         if not response.headers.get("content-type", "").endswith("ndjson"):
             await response.aclose()
-            raise TidegateError("bad-answer", "the answer is no stream of records; is a proxy in between?")
+            raise TidegateError("unexpected-response", "the response is not a record stream; check the address and proxy")
         self._has_begun = True
         self._response = response
         return frames_of(response)
@@ -103,7 +103,7 @@ class Follower:
         await self._end_stream()
         if self._is_closed:
             return
-        log.info("the stream has ended (%r); trying again", cause)
+        log.info("the stream ended (%r); reconnecting", cause)
         self._idle_since = None
         self._transport.change_server()
         await asyncio.sleep(backoff(self._failures))
@@ -125,7 +125,7 @@ class Follower:
                 page.gaps.append(Gap(self._topic, frame["partition"], frame["from"], frame["to"], frame["reason"]))
             case "error":
                 error = TidegateError.of_problem(frame["problem"])
-                # The next stream asks for a new token.
+                # After `unauthenticated`, reopening the stream fetches a new token.
                 if not error.retryable and error.code != "unauthenticated":
                     raise error
                 await self._reopen(error)
@@ -136,7 +136,7 @@ class Follower:
         return page
 
     async def _fetch(self, omitted: Any) -> Any:
-        """Gets a record that is too large for the stream; `None` if it was deleted."""
+        """Fetches a record that was too large for the stream. Returns `None` if it has been deleted."""
         api = AsyncApi(self._transport.send)
         partition = omitted["partition"]
         offset = omitted["offset"]

@@ -1,4 +1,4 @@
-"""A member of a consumer group. Each poll commits the batch before it; heartbeats keep the member meanwhile."""
+"""A consumer group member. Each poll commits the previous batch; heartbeats keep the session alive in between."""
 
 import asyncio
 import contextlib
@@ -16,46 +16,46 @@ from .api import AsyncApi
 from .types import JoinGroup, OffsetItem, PollGroup, PollResponse
 
 POLL_SECONDS = 20.0
-# The time for leaving. After it the group waits for the session timeout.
+# The timeout for leaving the group. If leaving fails, the group removes the member after its session timeout.
 LEAVE_SECONDS = 10.0
 RECORDS_MAX = 5_000
-# A batch grows while the program handles it faster than this, and shrinks otherwise.
+# The batch size grows while the application processes each batch within this time, and shrinks otherwise.
 BATCH_SECONDS = 1.0
 LOST_CODES = {"unknown-member", "fenced-member-epoch"}
 
 
 class GroupOptions(TypedDict, total=False):
-    # Where a new group begins. The default is `earliest`.
+    # Where to start reading if the group has no committed offset. The default is `earliest`.
     start: Literal["earliest", "latest"]
-    # A CEL expression. The group passes the records for which it is not true.
+    # A CEL expression. The group skips the records that do not match it and commits past them.
     filter: str
-    # The loop ends after so many seconds without a record.
+    # End the loop after this many seconds without a record.
     idle_timeout: float
     max_records: int
     session_timeout_ms: int
     max_poll_interval_ms: int
-    # It is told of missing records. The default logs a warning.
+    # Called when records are missing, for example because of retention. By default, a warning is logged.
     on_gap: Callable[[Gap], object]
 
 
 @dataclass
 class Batch:
-    """The records of one poll. A transaction can commit them together with their results."""
+    """The records of one poll. Pass it to `transaction` to commit its offsets atomically with your output."""
 
     records: list[Record]
-    # The records that are missing before them.
+    # Ranges of missing offsets that precede the records.
     gaps: list[Gap]
     group: str
     member_id: str
     from_cursor: str
     cursor: str
-    # The program is done with so many records.
+    # How many of the records the application has processed.
     handled: int = 0
-    # Other members may have its partitions now, so it is not committed.
+    # The partitions may have been reassigned to other members, so the batch must not be committed.
     is_lost: bool = False
-    # A transaction has begun with it and has not committed. No poll may commit it without its results.
+    # A transaction for this batch has started but not committed, so a poll must not commit the batch's offsets.
     lacks_results: bool = False
-    # The member is leaving, so the rest of it is for another one.
+    # The member is leaving the group, so the remaining records are left to another member.
     is_closed: bool = False
 
     def __iter__(self) -> Iterator[Record]:
@@ -65,7 +65,7 @@ class Batch:
         return len(self.records)
 
     def one_by_one(self) -> Iterator[Record]:
-        """A record counts as handled when the next one is asked for."""
+        """Yields each record, and counts it as processed when the next one is requested."""
         for record in self.records:
             if self.is_lost or self.is_closed:
                 return
@@ -105,7 +105,7 @@ class Member:
         self._closing: asyncio.Task[None] | None = None
 
     async def next_batch(self) -> Batch | None:
-        """Commits the last batch. The next one has records or gaps; it is `None` when the idle time is over."""
+        """Commits the previous batch and returns the next one with records or gaps, or `None` on idle timeout."""
         if self._batch is not None and not self._closing:
             await self._finish(self._batch)
 
@@ -135,7 +135,7 @@ class Member:
         return None
 
     async def close(self) -> None:
-        """Commits the records that were handled, and leaves. A failure to do so is only logged."""
+        """Commits the processed records and leaves the group. Failures are logged, not raised."""
         self._closing = self._closing or asyncio.create_task(self._close())
         await asyncio.shield(self._closing)
 
@@ -144,7 +144,7 @@ class Member:
         is_fast = time.monotonic() - self._delivered_at < BATCH_SECONDS
         self._records = min(RECORDS_MAX, 4 * self._records) if is_fast else max(1, self._records // 2)
 
-        # The results of a record are written before the record is committed.
+        # Records produced while processing the batch must be written before its offsets are committed.
         try:
             await self._producer.confirm(self._raised_before)
         except BaseException:
@@ -157,7 +157,7 @@ class Member:
             await self._leave(None)
 
     async def _poll(self, wait: float) -> tuple[str, PollResponse | None]:
-        """Returns the cursor that was sent, and the answer; `None` if the member has to join again."""
+        """Returns the cursor that was sent and the response, which is `None` if the member must rejoin."""
         member = self._id or await self._join()
         request: PollGroup = {"cursor": self._cursor, "max_wait_ms": round(wait * 1000), "sends_heartbeats": True}
         request["max_records"] = self._options.get("max_records", self._records)
@@ -168,13 +168,13 @@ class Member:
         except TidegateError as error:
             if error.code not in LOST_CODES:
                 raise
-            log.warning("%s; joining again", error)
+            log.warning("%s; rejoining the group", error)
             await self._leave(None)
             return "", None
 
     async def _join(self) -> str:
         if not self._has_joined:
-            # A group would wait for a missing topic, whose name is probably wrong.
+            # Fail early on a missing topic. Its name is probably misspelled, and the group would wait for it.
             await asyncio.gather(*map(self._api.get_topic, self._topics))
 
         member = uuid.uuid4().hex
@@ -204,14 +204,14 @@ class Member:
                 handled = batch.handled
                 progressed_at = time.monotonic()
             if time.monotonic() - progressed_at >= self._stuck_seconds:
-                log.warning("the program has handled no record within max_poll_interval_ms; others get its partitions")
+                log.warning("no record was processed within max_poll_interval_ms; the partitions will be reassigned")
                 batch.is_lost = True
                 return
 
             try:
                 await api.heartbeat(batch.group, batch.member_id, {"cursor": batch.cursor})
             except TidegateError as error:
-                log.warning("a heartbeat has failed: %s", error)
+                log.warning("a heartbeat failed: %s", error)
                 if error.code in LOST_CODES:
                     batch.is_lost = True
                     return
@@ -227,7 +227,7 @@ class Member:
                 if member:
                     await self._api.leave_group(self._group, member, cursor=cursor)
         except (TidegateError, TimeoutError) as error:
-            log.warning("the member could not leave its group, so records may come again: %r", error)
+            log.warning("the member could not leave its group, so records may be redelivered: %r", error)
 
     async def _close(self) -> None:
         batch = self._batch
@@ -257,4 +257,4 @@ class Member:
                     batch.group, batch.member_id, {"cursor": batch.cursor, "offsets": offsets}
                 )
                 return
-        log.warning("the last records are not committed, so they come again")
+        log.warning("the last processed records could not be committed, so they will be redelivered")

@@ -1,7 +1,7 @@
-"""Collects records in batches, and writes each batch once.
+"""Collects records into batches, and writes the batches without duplicates.
 
-Each topic has one request under way, which keeps the order. Records that come meanwhile form the next batch. Any thread
-may add records; everything else runs on the client's loop.
+To preserve order, each topic has at most one request in flight. Records added in the meantime form the next batch. Any
+thread may add records; everything else runs on the client's event loop.
 """
 
 import asyncio
@@ -19,12 +19,13 @@ from ._transport import Call, Transport
 from .api import OPERATIONS
 from .types import ProduceResult
 
-# A topic takes batches of 1 MiB by default.
+# Topics accept batches of up to 1 MiB by default.
 BATCH_BYTES = 900_000
 BATCH_RECORDS = 5_000
-# With so many bytes unsent, `produce` waits.
+# `produce` blocks while this many bytes are waiting to be written.
 BUFFER_BYTES = 32 << 20
-# One record, or the size of a batch, can cause these. The other records are then sent without it.
+# Errors that one bad record or an oversized batch can cause. The batch is then split, so that the other records
+# succeed.
 CODES_OF_RECORDS = {
     "body-too-large",
     "malformed-body",
@@ -38,16 +39,16 @@ Outcome = ProduceResult | TidegateError
 
 
 class Pending:
-    """A batch without an answer."""
+    """A batch that has not received a response yet."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.records: list[bytes] = []
         self.bytes = 0
         self.outcomes: Future[list[Outcome]] = Future()
-        # A caller that gives up must not cancel it for the others.
+        # One caller's cancellation must not cancel the future for the other callers.
         self.outcomes.set_running_or_notify_cancel()
-        # The records whose outcome the program has, or waits for.
+        # Indexes of the records whose result the application has received or is waiting for.
         self.awaited: set[int] = set()
 
     def unseen_errors(self) -> list[TidegateError]:
@@ -56,7 +57,7 @@ class Pending:
 
 
 class Delivery:
-    """The outcome of one record. `result()` waits for it; asyncio awaits the object."""
+    """The pending result of producing one record. Call `result()` to wait for it or, with asyncio, await it."""
 
     __slots__ = ("_batch", "_index")
 
@@ -98,9 +99,9 @@ class Producer:
         self._pending: dict[Pending, None] = {}
         self._bytes = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        # The batches with errors that no call may have raised yet.
+        # Failed batches whose errors may not have been raised to the application yet.
         self._failed: list[Pending] = []
-        # The last error that another call than `result` has raised. The owner of its record may not know of it.
+        # The last error raised by a method other than `result`. The code that produced the record may not have seen it.
         self.last_raised: TidegateError | None = None
         self._is_closed = False
 
@@ -108,7 +109,7 @@ class Producer:
         return self._bytes >= BUFFER_BYTES
 
     def add(self, loop: asyncio.AbstractEventLoop, topic: str, record: bytes) -> Delivery:
-        """Raises the error of an earlier record instead, if nobody has seen it."""
+        """Buffers a record. If an earlier record failed and its error was never raised, raises that instead."""
         with self._lock:
             if self._failed and (error := self._take_error()):
                 raise error
@@ -139,13 +140,13 @@ class Producer:
                 raise error
 
     async def confirm(self, raised_before: TidegateError | None) -> None:
-        """As `flush`, but also raises an error that another call has raised since `last_raised` was this."""
+        """Like `flush`, but also re-raises an error that another call has raised since `raised_before`."""
         await self.flush()
         if self.last_raised and self.last_raised is not raised_before:
             raise self.last_raised
 
     async def is_confirmed(self, raised_before: TidegateError | None) -> bool:
-        """Whether `confirm` would succeed. An error stays for the next call."""
+        """Returns whether `confirm` would succeed. Any error is left for the next call to raise."""
         await self._until_answered()
         with self._lock:
             return self.last_raised is raised_before and not any(batch.unseen_errors() for batch in self._failed)
@@ -168,9 +169,9 @@ class Producer:
         if not errors:
             return None
 
-        # Records share their error, and `confirm` has to tell this raising from an earlier one.
+        # Copy the error: records share one error object, and `confirm` tells each raise apart by identity.
         self.last_raised = copy.copy(errors[0]).with_traceback(errors[0].__traceback__)
-        self.last_raised.add_note(f"It belongs to an earlier call of `produce`. Records that have failed: {len(errors)}")
+        self.last_raised.add_note(f"This error comes from an earlier `produce` call. Failed records: {len(errors)}")
         return self.last_raised
 
     def _start(self, topic: str) -> None:
@@ -182,7 +183,7 @@ class Producer:
         outage = None
         while batch := self._next_batch(topic):
             outcomes = [outage] * len(batch.records) if outage else await self._send(topic, batch.records)
-            # Each further batch would wait as long, and would leave a gap in the order if it were written.
+            # Fail the remaining batches too. Each would wait just as long, and writing one would break the order.
             if isinstance(outcomes[-1], TidegateError) and outcomes[-1].retryable:
                 outage = outcomes[-1]
 
@@ -208,13 +209,13 @@ class Producer:
             results: list[Outcome] = answer["results"]
             if len(results) == len(records):
                 return results
-            error = TidegateError("bad-answer", f"the results are {json.dumps(results)[:200]}", may_have_effect=True)
+            error = TidegateError("unexpected-response", f"wrong result count: {json.dumps(results)[:200]}", may_have_effect=True)
         except TidegateError as raised:
             error = raised
         except Exception as cause:
-            error = TidegateError("bad-answer", repr(cause), may_have_effect=True)
+            error = TidegateError("unexpected-response", repr(cause), may_have_effect=True)
 
-        # The halves have new keys, so no attempt may have written them.
+        # The halves get new idempotency keys, so split only if no attempt can have written the records.
         if error.code in CODES_OF_RECORDS and len(records) > 1 and not error.may_have_effect:
             half = len(records) // 2
             return await self._send(topic, records[:half]) + await self._send(topic, records[half:])

@@ -1,4 +1,4 @@
-"""Records as programs have them, and their JSON."""
+"""The record types that applications use, and their conversion to and from the API's JSON."""
 
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
@@ -9,7 +9,7 @@ from ._transport import encode_json, log
 
 
 class RecordOptions(TypedDict, total=False):
-    """What a new record can have besides its value. The last four are for queues."""
+    """Optional fields of a new record. `delay_ms`, `deliver_at`, `ttl_ms` and `priority` apply only to queues."""
 
     key: str | bytes | None
     headers: Mapping[str, str | bytes | None]
@@ -26,10 +26,10 @@ OPTIONS = frozenset(RecordOptions.__annotations__)
 
 @dataclass(slots=True)
 class Record:
-    """A record that was read. `timestamp` is in ms since 1970-01-01 UTC.
+    """A record read from a topic. `timestamp` is in milliseconds since 1970-01-01 UTC.
 
-    `value` is parsed JSON, `str` for a text, `bytes` for anything else, and `None` for a tombstone. Of a repeated header,
-    `headers` has the last one. `json` is the record as the node has sent it.
+    `value` is the parsed value for JSON, `str` for text, `None` for a tombstone, and `bytes` otherwise. If a header
+    name occurs more than once, `headers` holds the last value. `json` is the record as the node sent it.
     """
 
     topic: str
@@ -40,13 +40,13 @@ class Record:
     value: Any
     headers: dict[str, str | bytes | None]
     json: dict[str, Any]
-    # Only from `follow`, for the last record of each group that has arrived together.
+    # A position to resume from. Set only by `follow`, on the last record of each batch that it receives.
     cursor: str | None = None
 
 
 @dataclass(slots=True)
 class Job(Record):
-    """A record under the lease of a queue. `id` is the same in each of its deliveries."""
+    """A record that a queue has leased to this worker. `id` stays the same when the job is redelivered."""
 
     queue: str = ""
     id: str = ""
@@ -56,7 +56,7 @@ class Job(Record):
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A reader goes on at another offset, for example because retention has deleted records."""
+    """A jump in a reader's offset, for example because retention deleted records before they were read."""
 
     topic: str
     partition: int
@@ -74,9 +74,9 @@ def report(gaps: list[Gap], on_gap: Callable[[Gap], object] | None) -> None:
 
 
 def encode(value: Any, options: RecordOptions) -> bytes:
-    """Raises `TypeError` or `ValueError` if the value is no JSON."""
+    """Encodes a record. Raises `TypeError` or `ValueError` if the value cannot be serialized as JSON."""
     if not OPTIONS.issuperset(options):
-        raise TypeError(f"a record has no {', '.join(options.keys() - OPTIONS)}")
+        raise TypeError(f"unknown record option: {', '.join(options.keys() - OPTIONS)}")
     fields: dict[str, Any] = {name: given for name, given in options.items() if given is not None}
 
     if isinstance(value, str):
@@ -92,7 +92,7 @@ def encode(value: Any, options: RecordOptions) -> bytes:
     if isinstance(key, bytes):
         fields["key_base64"] = b64encode(fields.pop("key")).decode()
     elif not isinstance(key, str):
-        raise TypeError(f"a key is str or bytes, not {type(key).__name__}")
+        raise TypeError(f"the key must be str or bytes, not {type(key).__name__}")
     if "headers" in fields:
         fields["headers"] = [encode_header(name, given) for name, given in fields["headers"].items()]
     return encode_json(fields).encode()

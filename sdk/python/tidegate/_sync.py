@@ -1,4 +1,7 @@
-"""The blocking client. It runs the one for asyncio on a thread, so batches and heartbeats go on while the program works."""
+"""The blocking client.
+
+It runs the asyncio client on a background thread, so batches and heartbeats are sent while the application is busy.
+"""
 
 import asyncio
 import atexit
@@ -26,10 +29,11 @@ T = TypeVar("T")
 
 
 class Tidegate:
-    """A client of a cluster. Threads may share it. After `fork`, the child needs its own.
+    """A blocking client for a Tidegate cluster. It is thread-safe. After `fork`, create a new client in the child.
 
-    `servers` are addresses, in a list or with commas. `token` is a bearer token, or a function that returns a new one.
-    `timeout` is the seconds for which a call is repeated, at most 300. `verify` is passed to httpx.
+    `servers` is a list or a comma-separated string of node addresses. `token` is a bearer token, or a function that
+    returns a new one. `timeout` is how long a request is retried, in seconds (at most 300). `verify` is passed to
+    httpx.
     """
 
     def __init__(
@@ -48,7 +52,7 @@ class Tidegate:
         self._process = os.getpid()
         self._is_closed = False
         self.api = Api(lambda call: self._run(self._client._transport.send(call)))
-        # A program that ends without `close` would lose its last records.
+        # Otherwise a program that exits without calling `close` would lose its buffered records.
         atexit.register(self.close)
 
     def __enter__(self) -> Self:
@@ -58,10 +62,11 @@ class Tidegate:
         self.close()
 
     def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> Delivery:
-        """Adds a record to its batch, which is written once and in order.
+        """Buffers a record to be sent in a batch. Records are written in order and without duplicates.
 
-        `bytes` are stored as they are, a `str` as text, `None` as a tombstone, and anything else as JSON. If the record
-        fails, `result()` raises its error, or else the next `produce`, `flush` or `close`.
+        `bytes` are stored unchanged, a `str` as text, `None` as a tombstone, and anything else as JSON. If the record
+        cannot be written, `result()` raises the error. If you do not call `result()`, the next `produce`, `flush` or
+        `close` raises it.
         """
         self._check()
         record = encode(value, options)
@@ -71,13 +76,13 @@ class Tidegate:
         return producer.add(self._loop, topic, record)
 
     def flush(self) -> None:
-        """Waits until the records so far are written."""
+        """Waits until all records produced so far have been written."""
         self._run(self._client.flush())
 
     def consume(
         self, topics: str | Sequence[str], *, group: str, **options: Unpack[GroupOptions]
     ) -> Generator[Record, None, None]:
-        """Reads as a member of a group. A record is committed after the loop has asked for the next one."""
+        """Reads records in a consumer group. A record is committed only after the loop requests the next one."""
         with contextlib.closing(self.batches(topics, group=group, **options)) as batches:
             for batch in batches:
                 yield from batch.one_by_one()
@@ -85,7 +90,7 @@ class Tidegate:
     def batches(
         self, topics: str | Sequence[str], *, group: str, **options: Unpack[GroupOptions]
     ) -> Generator[Batch, None, None]:
-        """As `consume`, with the records of one poll at a time."""
+        """Like `consume`, but yields the records of each poll as one batch."""
         member = self._client._join(topics, group, options)
         try:
             while not self._is_closed and (batch := self._run(member.next_batch())) is not None:
@@ -96,7 +101,7 @@ class Tidegate:
             self._end(member)
 
     def follow(self, topic: str, **options: Unpack[FollowOptions]) -> Generator[Record, None, None]:
-        """Reads all partitions without a group, and then waits for new records."""
+        """Streams all partitions of a topic without a consumer group, and keeps waiting for new records."""
         follower = self._client._follow(topic, options)
         try:
             while not self._is_closed and (page := self._run(follower.next_page())):
@@ -106,9 +111,10 @@ class Tidegate:
             self._end(follower)
 
     def work(self, queue: str, handler: Callable[[Job], object], **options: Unpack[WorkOptions]) -> None:
-        """Runs a handler for each job of a queue, on threads. Ctrl-C lets the running handlers finish.
+        """Runs a handler for each job in a queue, on a thread pool. Ctrl-C lets the running handlers finish.
 
-        A handler that returns acknowledges its job. One that raises an error fails it.
+        A job is acknowledged when its handler returns. If the handler raises an exception, the delivery counts as
+        failed.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError("a handler with `async def` needs AsyncTidegate")
@@ -124,16 +130,17 @@ class Tidegate:
 
     @contextlib.contextmanager
     def transaction(self, batch: Batch | None = None) -> Iterator[Transaction]:
-        """Commits what the block adds, unless that raises an error.
+        """Atomically commits everything that the `with` block adds, unless the block raises an exception.
 
-        `batch` is committed with it. If the transaction fails, try another one, or the group gets the batch again.
+        If `batch` is given, its offsets are committed in the same transaction. If the transaction fails, you can retry
+        with a new one; otherwise the batch is redelivered to the group.
         """
         transaction = Transaction(batch)
         yield transaction
         self._run(self._client._commit(transaction))
 
     def close(self) -> None:
-        """Leaves the groups, and waits until all records are written."""
+        """Leaves all consumer groups, and waits until all buffered records have been written."""
         if self._is_closed or self._process != os.getpid():
             return
         atexit.unregister(self.close)
@@ -162,7 +169,7 @@ class Tidegate:
             self._run(self._client._end(reader))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Waits for work on the loop. Ctrl-C cancels it, and waits for its end."""
+        """Runs a coroutine on the event loop and waits for it. Ctrl-C cancels it and waits for it to finish."""
         try:
             self._check()
         except TidegateError:
@@ -188,7 +195,10 @@ class Tidegate:
 
 
 class LastingExecutor(ThreadPoolExecutor):
-    """Python ends its pools before it calls `atexit`, where the last records still need names resolved and a token."""
+    """An executor that keeps working while the interpreter exits.
+
+    Python shuts down thread pools before `atexit` runs, but the final flush may still need DNS lookups and a token.
+    """
 
     def submit(self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
         with contextlib.suppress(RuntimeError):
@@ -202,14 +212,14 @@ class LastingExecutor(ThreadPoolExecutor):
 
 
 def call_handler(handler: Callable[[Job], object], job: Job) -> None:
-    """Raises only errors that can pass through the loop."""
+    """Calls the handler, and wraps exceptions that cannot propagate through the event loop."""
     try:
         result = handler(job)
         if inspect.iscoroutine(result):
             result.close()
-            raise TypeError("the handler has returned a coroutine, which needs AsyncTidegate")
+            raise TypeError("the handler returned a coroutine, which needs AsyncTidegate")
     except StopIteration as error:
-        raise RuntimeError("the handler has raised StopIteration") from error
+        raise RuntimeError("the handler raised StopIteration") from error
     except (SystemExit, KeyboardInterrupt) as error:
         raise Exit from error
 

@@ -1,4 +1,4 @@
-"""A transaction. It is collected in memory, and committed by one request."""
+"""Transactions that are built in memory and committed with a single request."""
 
 from typing import Any, Unpack
 
@@ -10,7 +10,7 @@ from .api import OPERATIONS
 
 
 class Transaction:
-    """Records, and the input that has led to them. All is committed at the end of its `with` block, or nothing."""
+    """Output records and the input that they were derived from, committed atomically when the `with` block ends."""
 
     def __init__(self, batch: Batch | None) -> None:
         self._batch = batch
@@ -23,24 +23,24 @@ class Transaction:
         self._has_ended = False
 
     def expect(self, topic: str, partition: int, offset: int) -> None:
-        """Lets the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`.
+        """Makes the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`.
 
-        Call it before you produce the records with that `partition`.
+        Call this before you produce records to that `partition`.
         """
         self._conditions[topic, partition] = offset
         self._parts.setdefault((topic, partition), [])
 
     def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> None:
-        """Adds a record, as `Tidegate.produce` does."""
+        """Adds a record to the transaction. The arguments are the same as for `Tidegate.produce`."""
         if self._has_ended:
-            raise ValueError("the transaction has ended")
+            raise ValueError("the transaction has ended; produce records inside its `with` block")
         partition = options.pop("partition") if (topic, options.get("partition")) in self._conditions else None
         self._parts.setdefault((topic, partition), []).append(encode(value, options))
 
     def ack(self, job: Job) -> None:
-        """Acknowledges a job of a queue with the records."""
+        """Acknowledges a queue job as part of the transaction."""
         if self._jobs and self._jobs[0].queue != job.queue:
-            raise ValueError("the jobs of a transaction belong to one queue")
+            raise ValueError("all jobs in a transaction must come from the same queue")
         self._jobs.append(job)
 
     def _encode_part(self, topic: str, partition: int | None) -> bytes:
@@ -57,7 +57,7 @@ async def commit(transaction: Transaction, transport: Transport) -> None:
         fields.append(b'"produce":[' + b",".join(transaction._encode_part(*part) for part in transaction._parts) + b"]")
     if (batch := transaction._batch) is not None:
         if batch.is_lost:
-            raise TidegateError("unknown-member", "the batch may belong to another member now")
+            raise TidegateError("unknown-member", "cannot commit the batch: its partitions may have been reassigned")
         group = {"id": batch.group, "member_id": batch.member_id, "from_cursor": batch.from_cursor, "cursor": batch.cursor}
         fields.append(b'"group":' + encode_json(group).encode())
     if jobs := transaction._jobs:

@@ -1,4 +1,4 @@
-"""Sends calls: to one server after the other, with a token, and again while that is safe."""
+"""Sends HTTP requests: adds the token, fails over between servers, and retries when that is safe."""
 
 import asyncio
 import inspect
@@ -23,12 +23,13 @@ TokenSource = str | Callable[[], str] | Callable[[], Awaitable[str]]
 
 # A node remembers an Idempotency-Key for twice as long.
 TIMEOUT_MAX = 300.0
-# The time that a server has to answer, after the wait that the request asks for.
+# How long a server has to respond, in addition to the request's `max_wait_ms`.
 ANSWER_SECONDS = 35.0
 CONNECT_SECONDS = 5.0
-# If a last attempt has less time than this, its timeout says less than the error before it.
+# If the last attempt had less time than this and timed out, the previous error is more informative and is raised.
 SHORT_ATTEMPT_SECONDS = 1.0
-# The address may later belong to a new cluster, which would never reach an old metadata version.
+# How long a metadata version is sent with requests. The time is limited because the address may later belong to a new
+# cluster, which would never reach the old version.
 VERSION_SECONDS = 10.0
 
 encode_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
@@ -37,7 +38,7 @@ encode_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_
 class Operation(NamedTuple):
     method: str
     path: str
-    # `key`: repeated with an Idempotency-Key. `always`: repeated as it is. `never`: only if it has had no effect.
+    # `key`: retried with an Idempotency-Key. `always`: retried unchanged. `never`: retried only if it had no effect.
     retry: str
     returns_json: bool
     body_type: str | None
@@ -54,7 +55,7 @@ class Call:
     answer_seconds: float = ANSWER_SECONDS
 
     def wait(self) -> float:
-        """The seconds for which it asks the node to wait."""
+        """The request's `max_wait_ms`, in seconds."""
         fields = self.body if isinstance(self.body, dict) else self.query
         return float(fields.get("max_wait_ms") or 0) / 1000
 
@@ -64,14 +65,14 @@ def backoff(failures: int) -> float:
 
 
 async def persist(attempt: Callable[[], Awaitable[T]]) -> T:
-    """Repeats a call of a reader for as long as its errors are temporary."""
+    """Retries a reader's request for as long as its errors are retryable."""
     while True:
         try:
             return await attempt()
         except TidegateError as error:
             if not error.retryable:
                 raise
-            log.warning("%s; trying again", error)
+            log.warning("%s; retrying", error)
             await asyncio.sleep(backoff(10))
 
 
@@ -83,15 +84,15 @@ def parse_servers(servers: str | Sequence[str]) -> list[str]:
     except httpx.InvalidURL:
         are_valid = []
     if not are_valid or not all(are_valid):
-        raise ValueError("a server is an address without a password, such as http://127.0.0.1:8080")
+        raise ValueError("each server must be an address without a password, such as http://127.0.0.1:8080")
     return [url.rstrip("/") for url in urls]
 
 
 def parse_token(given: object) -> str:
-    """A token from a file ends with a line break. The error does not show the secret, as that of httpx would."""
+    """Strips a token, which may come from a file, and validates it here because httpx's error would reveal it."""
     token = given.strip() if isinstance(given, str) else None
     if token is None or not token.isascii() or not token.isprintable():
-        raise ValueError("a token is a text of printable ASCII characters")
+        raise ValueError("the token must be a string of printable ASCII characters")
     return token
 
 
@@ -100,7 +101,7 @@ class Transport:
         self, servers: str | Sequence[str], token: TokenSource | None, timeout: float, verify: ssl.SSLContext | bool
     ) -> None:
         if not 0 < timeout <= TIMEOUT_MAX:
-            raise ValueError(f"the timeout is more than 0 and at most {TIMEOUT_MAX:.0f} seconds")
+            raise ValueError(f"the timeout must be more than 0 and at most {TIMEOUT_MAX:.0f} seconds")
         self.timeout = timeout
         self._servers = parse_servers(servers)
         self._current = 0
@@ -124,15 +125,15 @@ class Transport:
         await self._http.aclose()
 
     async def send(self, call: Call) -> Any:
-        """Returns the body of the answer. Raises the last error if no attempt succeeds in time."""
+        """Returns the response body. Raises the last error if no attempt succeeds before the timeout."""
         return await self._repeat(call, is_stream=False)
 
     def hurried(self, seconds: float) -> Callable[[Call], Awaitable[Any]]:
-        """A `send` that goes on to the next server if one has not answered in this time."""
+        """Returns a `send` that fails over to the next server if there is no response within `seconds`."""
         return lambda call: self.send(replace(call, answer_seconds=seconds))
 
     async def stream(self, call: Call) -> httpx.Response:
-        """Returns an answer whose body is not read yet."""
+        """Returns a response whose body has not been read yet."""
         response: httpx.Response = await self._repeat(call, is_stream=True)
         return response
 
@@ -147,7 +148,8 @@ class Transport:
             headers["content-type"] = call.operation.body_type
         body = call.body if call.body is None or isinstance(call.body, bytes) else encode_json(call.body).encode()
 
-        # The monotonic clock stands still while a computer sleeps, but the node forgets the key.
+        # Also check the wall clock: the monotonic clock stops while the computer sleeps, but the idempotency key still
+        # expires on the node.
         seconds = self.timeout + call.wait()
         end = time.monotonic() + seconds
         wall_end = time.time() + TIMEOUT_MAX + call.wait()
@@ -173,7 +175,7 @@ class Transport:
                 is_safe = call.operation.retry != "never" or not is_unclear
                 if not (error.retryable and is_safe) or time.monotonic() + pause >= end:
                     raise
-                log.info("%s; trying again", error)
+                log.info("%s; retrying", error)
 
                 failures += 1
                 await asyncio.sleep(pause)
@@ -208,7 +210,7 @@ class Transport:
                     self._token = parse_token(await token if inspect.isawaitable(token) else token)
                 return self._token
         except Exception as error:
-            raise TidegateError("token-failed", f"the function `token` has failed: {error!r}", retryable=True) from error
+            raise TidegateError("token-failed", f"the `token` function failed: {error!r}", retryable=True) from error
 
     def _request(
         self, server: str, call: Call, headers: dict[str, str], body: bytes | None, token: str | None
@@ -238,7 +240,7 @@ class Transport:
                     await response.aread()
                 return response
         except TimeoutError as error:
-            detail = f"{server} has not answered in time"
+            detail = f"{server} did not respond in time"
             raise TidegateError("timeout", detail, retryable=True, may_have_effect=True) from error
         except httpx.HTTPError as error:
             was_sent = not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
@@ -247,7 +249,7 @@ class Transport:
             raise TidegateError("unreachable", detail, retryable=retryable, may_have_effect=was_sent) from error
 
     def _read(self, call: Call, response: httpx.Response, is_stream: bool) -> Any:
-        # The next node waits for this version, so it knows what this one has created.
+        # Later requests carry this version, so that any node waits until it knows of this request's metadata changes.
         version = response.headers.get("metadata-version", "")
         if version.isdecimal() and (int(version) > self._version or time.monotonic() >= self._version_until):
             self._version = int(version)
@@ -269,6 +271,6 @@ class Transport:
         except (ValueError, KeyError, TypeError):
             pass
 
-        detail = f"{response.url.netloc.decode()} has answered {status} with {content_type}; is a proxy in between?"
+        detail = f"{response.url.netloc.decode()} returned {status} with {content_type}; check the address and proxy"
         retryable = status >= 500 or status in (408, 429)
-        raise TidegateError("bad-answer", detail, retryable=retryable, may_have_effect=not 400 <= status < 500)
+        raise TidegateError("unexpected-response", detail, retryable=retryable, may_have_effect=not 400 <= status < 500)

@@ -1,4 +1,4 @@
-"""The worker of a queue. It keeps the lease of each job while its handler runs."""
+"""A queue worker. It receives jobs, and keeps extending each job's lease while the handler runs."""
 
 import asyncio
 import os
@@ -19,16 +19,16 @@ RECEIVE_SECONDS = 20.0
 
 
 class WorkOptions(TypedDict, total=False):
-    # The number of handlers that run at a time. The default is 1.
+    # The maximum number of handlers that run concurrently. The default is 1.
     concurrency: int
-    # The length of leases, in place of the queue's.
+    # The lease duration. Overrides the queue's setting.
     lease_ms: int
-    # The work ends when no handler has run for so many seconds.
+    # Stop the worker when no handler has run for this many seconds.
     idle_timeout: float
 
 
 class Exit(Exception):
-    """It carries a `SystemExit` out of a handler's thread, as its cause. The work ends, and the job has no verdict."""
+    """Carries a `SystemExit` out of a handler's thread. The worker stops without acknowledging the job."""
 
 
 class Worker:
@@ -43,7 +43,7 @@ class Worker:
         if unknown := options.keys() - WorkOptions.__annotations__.keys():
             raise TypeError(f"a worker has no option {', '.join(unknown)}")
         if options.get("concurrency", 1) < 1:
-            raise ValueError("the concurrency is at least 1")
+            raise ValueError("concurrency must be at least 1")
         self._transport = transport
         self._api = AsyncApi(transport.send)
         self._producer = producer
@@ -55,8 +55,8 @@ class Worker:
         self._failure: Exception | None = None
 
     async def run(self) -> None:
-        """When it is cancelled, the running handlers finish first."""
-        # A wrong address or name is an error at the start. Later, the worker waits for the cluster.
+        """Processes jobs. If cancelled, waits for the running handlers to finish."""
+        # Fail at startup on a wrong address or queue name. After that, the worker retries through outages.
         await self._api.get_queue(self._queue)
         self._idle_since = time.monotonic()
         try:
@@ -69,7 +69,7 @@ class Worker:
             raise self._failure
 
     async def _step(self) -> bool:
-        """Returns whether to go on."""
+        """Receives jobs or waits for a free slot. Returns whether the worker should continue."""
         room = self._options.get("concurrency", 1) - len(self._running)
         if room == 0:
             await asyncio.wait(self._running, return_when=asyncio.FIRST_COMPLETED)
@@ -108,7 +108,8 @@ class Worker:
         raised_before = self._producer.last_raised
         try:
             await self._handler(job)
-            # The results of a job are written before it is acknowledged. A failed one may be that of any running job.
+            # A job's output must be written before the job is acknowledged. A failed record could belong to any running
+            # job.
             await self._producer.confirm(raised_before)
             return {"ack": [job.receipt]}
         except Exit:
@@ -119,7 +120,7 @@ class Worker:
             delay_ms = max(0, round(error.seconds * 1000))
             return {"nack": [{"receipt": job.receipt, "error": reason_of(error), "delay_ms": delay_ms}]}
         except Exception as error:
-            log.exception("job %s has failed in delivery %d", job.id, job.delivery)
+            log.exception("job %s failed on delivery attempt %d", job.id, job.delivery)
             return {"nack": [{"receipt": job.receipt, "error": reason_of(error)}]}
 
     async def _keep_lease(self, job: Job, lease_seconds: float) -> None:
@@ -128,12 +129,12 @@ class Worker:
             while True:
                 await asyncio.sleep(lease_seconds / 3)
                 if await self._settle(api, job, {"extend": [{"receipt": job.receipt}]}) in ("lease-over", "lease-lost"):
-                    return log.warning("the lease of job %s has ended, so it may be delivered again", job.id)
+                    return log.warning("the lease of job %s has ended, so the job may be redelivered", job.id)
         except TidegateError as error:
-            log.warning("the lease of job %s is not extended: %s", job.id, error)
+            log.warning("the lease of job %s could not be extended: %s", job.id, error)
 
     async def _settle(self, api: AsyncApi, job: Job, acks: SettleRecords) -> str | None:
-        """Returns the outcome; `None` after an outage, which must not keep the worker from ending."""
+        """Returns the outcome, or `None` during an outage, which must not keep the worker from stopping."""
         try:
             return (await api.settle_records(self._queue, acks))["results"][0]["outcome"]
         except TidegateError as error:

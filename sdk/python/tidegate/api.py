@@ -1,4 +1,4 @@
-"""The calls of the API. Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`."""
+"""The operations of the API. Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal
@@ -132,7 +132,7 @@ OPERATIONS = {
 
 
 class Api:
-    """One method for each operation. It returns the body of the answer, or raises."""
+    """One method for each operation. Each returns the response body or raises an error."""
 
     def __init__(self, send: Callable[[Call], Any]) -> None:
         self._send = send
@@ -208,7 +208,7 @@ class Api:
         return result
 
     def get_group_lag(self, group: str) -> types.GroupLag:
-        """Get the lag of a group."""
+        """Get a group's lag."""
         result: types.GroupLag = self._send(Call(OPERATIONS["getGroupLag"], path={"group": group}))
         return result
 
@@ -233,7 +233,7 @@ class Api:
         return result
 
     def commit_member_offsets(self, group: str, member: str, body: types.CommitMemberOffsets) -> None:
-        """Commit offsets of a member."""
+        """Commit a member's offsets."""
         result: None = self._send(Call(OPERATIONS["commitMemberOffsets"], path={"group": group, "member": member}, body=body))
         return result
 
@@ -243,7 +243,7 @@ class Api:
         return result
 
     def get_group_offsets(self, group: str) -> types.GroupOffsets:
-        """Get the offsets of a group."""
+        """Get a group's offsets."""
         result: types.GroupOffsets = self._send(Call(OPERATIONS["getGroupOffsets"], path={"group": group}))
         return result
 
@@ -253,17 +253,17 @@ class Api:
         return result
 
     def delete_offsets(self, group: str, *, topic: str) -> None:
-        """Delete the offsets of a topic."""
+        """Delete a group's offsets for a topic."""
         result: None = self._send(Call(OPERATIONS["deleteOffsets"], path={"group": group}, query={"topic": topic}))
         return result
 
     def reset_offsets(self, group: str, body: types.ResetOffsets) -> types.ResetPlan:
-        """Reset the offsets of a group."""
+        """Reset a group's offsets."""
         result: types.ResetPlan = self._send(Call(OPERATIONS["resetOffsets"], path={"group": group}, body=body))
         return result
 
     def elect_leaders(self, body: types.ElectLeaders) -> types.ElectionResults:
-        """Elect leaders of partitions."""
+        """Elect partition leaders."""
         result: types.ElectionResults = self._send(Call(OPERATIONS["electLeaders"], body=body))
         return result
 
@@ -303,7 +303,7 @@ class Api:
         return result
 
     def undrain_node(self, node_id: int) -> types.NodeDetail:
-        """End the draining of a node."""
+        """Stop draining a node."""
         result: types.NodeDetail = self._send(Call(OPERATIONS["undrainNode"], path={"node_id": node_id}))
         return result
 
@@ -313,7 +313,7 @@ class Api:
         return result
 
     def bind_producer(self, name: str) -> types.Producer:
-        """Begin a producer's next epoch."""
+        """Start a producer's next epoch."""
         result: types.Producer = self._send(Call(OPERATIONS["bindProducer"], path={"name": name}))
         return result
 
@@ -358,7 +358,7 @@ class Api:
         return result
 
     def get_queue_positions(self, queue: str) -> types.QueuePositions:
-        """Get the positions of a queue."""
+        """Get a queue's positions."""
         result: types.QueuePositions = self._send(Call(OPERATIONS["getQueuePositions"], path={"queue": queue}))
         return result
 
@@ -368,7 +368,7 @@ class Api:
         return result
 
     def rotate_push_secret(self, queue: str) -> types.SigningSecret:
-        """Replace the secret of pushes."""
+        """Rotate the signing secret."""
         result: types.SigningSecret = self._send(Call(OPERATIONS["rotatePushSecret"], path={"queue": queue}))
         return result
 
@@ -388,7 +388,7 @@ class Api:
         return result
 
     def peek_queue(self, queue: str, *, state: str | None = None, key: str | None = None, offset: int | None = None, max_records: int | None = None, encoding: str | None = None) -> types.PeekedRecords:
-        """Look at records."""
+        """Peek at records."""
         result: types.PeekedRecords = self._send(Call(OPERATIONS["peekQueue"], path={"queue": queue}, query={"state": state, "key": key, "offset": offset, "max_records": max_records, "encoding": encoding}))
         return result
 
@@ -398,7 +398,7 @@ class Api:
         return result
 
     def seek_queue(self, queue: str, body: types.SeekQueue) -> None:
-        """Move a queue."""
+        """Seek a queue."""
         result: None = self._send(Call(OPERATIONS["seekQueue"], path={"queue": queue}, body=body))
         return result
 
@@ -408,12 +408,12 @@ class Api:
         return result
 
     def export_queue(self, queue: str, *, part: int | None = None, snapshot_id: int | None = None) -> types.QueueSnapshotPart:
-        """Export the state of a queue."""
+        """Export a queue's state."""
         result: types.QueueSnapshotPart = self._send(Call(OPERATIONS["exportQueue"], path={"queue": queue}, query={"part": part, "snapshot_id": snapshot_id}))
         return result
 
     def import_queue(self, queue: str, body: types.ImportQueue) -> None:
-        """Import the state of a queue."""
+        """Import a queue's state."""
         result: None = self._send(Call(OPERATIONS["importQueue"], path={"queue": queue}, body=body))
         return result
 
@@ -423,7 +423,7 @@ class Api:
         return result
 
     def create_reassignment(self, body: types.CreateReassignment) -> types.ReassignmentDetail:
-        """Move partitions to other replicas."""
+        """Reassign partitions."""
         result: types.ReassignmentDetail = self._send(Call(OPERATIONS["createReassignment"], body=body))
         return result
 
@@ -453,7 +453,7 @@ class Api:
         return result
 
     def check_acl(self, body: types.AclCheck) -> types.AclDecision:
-        """Check a right."""
+        """Check a permission."""
         result: types.AclDecision = self._send(Call(OPERATIONS["checkAcl"], body=body))
         return result
 
@@ -503,7 +503,7 @@ class Api:
         return result
 
     def get_sign_in_methods(self) -> types.SignInMethods:
-        """List the ways to sign in."""
+        """List sign-in methods."""
         result: types.SignInMethods = self._send(Call(OPERATIONS["getSignInMethods"]))
         return result
 
@@ -528,7 +528,7 @@ class Api:
         return result
 
     def list_usage(self, *, principal: str | None = None, limit: int | None = None) -> types.UsageList:
-        """List what users hold."""
+        """List resource usage by user."""
         result: types.UsageList = self._send(Call(OPERATIONS["listUsage"], query={"principal": principal, "limit": limit}))
         return result
 
@@ -553,7 +553,7 @@ class Api:
         return result
 
     def create_key(self, user: str, body: types.CreateToken) -> types.TokenDetail:
-        """Make an API key."""
+        """Create an API key."""
         result: types.TokenDetail = self._send(Call(OPERATIONS["createKey"], path={"user": user}, body=body))
         return result
 
@@ -563,27 +563,27 @@ class Api:
         return result
 
     def get_cluster_stats(self) -> types.ClusterStats:
-        """Get the numbers of the cluster."""
+        """Get cluster statistics."""
         result: types.ClusterStats = self._send(Call(OPERATIONS["getClusterStats"]))
         return result
 
     def list_group_stats(self, *, contains: str | None = None, topic: str | None = None, sort: Literal["name", "members", "lag"] | None = None, reverse: bool | None = None, skip: int | None = None, limit: int | None = None) -> types.GroupStatsPage:
-        """List groups with their numbers."""
+        """List groups with their statistics."""
         result: types.GroupStatsPage = self._send(Call(OPERATIONS["listGroupStats"], query={"contains": contains, "topic": topic, "sort": sort, "reverse": reverse, "skip": skip, "limit": limit}))
         return result
 
     def get_group_stats(self, group: str) -> types.GroupHistory:
-        """Get the trend of a group."""
+        """Get a group's lag history."""
         result: types.GroupHistory = self._send(Call(OPERATIONS["getGroupStats"], path={"group": group}))
         return result
 
     def list_topic_stats(self, *, contains: str | None = None, internal: bool | None = None, sort: Literal["name", "partitions", "records", "size", "rate", "lag"] | None = None, reverse: bool | None = None, skip: int | None = None, limit: int | None = None) -> types.TopicStatsPage:
-        """List topics with their numbers."""
+        """List topics with their statistics."""
         result: types.TopicStatsPage = self._send(Call(OPERATIONS["listTopicStats"], query={"contains": contains, "internal": internal, "sort": sort, "reverse": reverse, "skip": skip, "limit": limit}))
         return result
 
     def get_topic_stats(self, topic: str) -> types.TrafficHistory:
-        """Get the rates of a topic."""
+        """Get a topic's throughput."""
         result: types.TrafficHistory = self._send(Call(OPERATIONS["getTopicStats"], path={"topic": topic}))
         return result
 
@@ -628,7 +628,7 @@ class Api:
         return result
 
     def get_topic_history(self, topic: str) -> types.TopicHistory:
-        """Get the history of a topic."""
+        """Get a topic's history."""
         result: types.TopicHistory = self._send(Call(OPERATIONS["getTopicHistory"], path={"topic": topic}))
         return result
 
@@ -683,12 +683,12 @@ class Api:
         return result
 
     def begin_restore(self, topic: str, body: types.BeginRestore) -> None:
-        """Begin to restore a topic."""
+        """Start restoring a topic."""
         result: None = self._send(Call(OPERATIONS["beginRestore"], path={"topic": topic}, body=body))
         return result
 
     def finish_restore(self, topic: str, body: types.FinishRestore) -> None:
-        """Finish the restore of a topic."""
+        """Finish restoring a topic."""
         result: None = self._send(Call(OPERATIONS["finishRestore"], path={"topic": topic}, body=body))
         return result
 
@@ -744,7 +744,7 @@ class Api:
 
 
 class AsyncApi:
-    """One method for each operation. It returns the body of the answer, or raises."""
+    """One method for each operation. Each returns the response body or raises an error."""
 
     def __init__(self, send: Callable[[Call], Awaitable[Any]]) -> None:
         self._send = send
@@ -820,7 +820,7 @@ class AsyncApi:
         return result
 
     async def get_group_lag(self, group: str) -> types.GroupLag:
-        """Get the lag of a group."""
+        """Get a group's lag."""
         result: types.GroupLag = await self._send(Call(OPERATIONS["getGroupLag"], path={"group": group}))
         return result
 
@@ -845,7 +845,7 @@ class AsyncApi:
         return result
 
     async def commit_member_offsets(self, group: str, member: str, body: types.CommitMemberOffsets) -> None:
-        """Commit offsets of a member."""
+        """Commit a member's offsets."""
         result: None = await self._send(Call(OPERATIONS["commitMemberOffsets"], path={"group": group, "member": member}, body=body))
         return result
 
@@ -855,7 +855,7 @@ class AsyncApi:
         return result
 
     async def get_group_offsets(self, group: str) -> types.GroupOffsets:
-        """Get the offsets of a group."""
+        """Get a group's offsets."""
         result: types.GroupOffsets = await self._send(Call(OPERATIONS["getGroupOffsets"], path={"group": group}))
         return result
 
@@ -865,17 +865,17 @@ class AsyncApi:
         return result
 
     async def delete_offsets(self, group: str, *, topic: str) -> None:
-        """Delete the offsets of a topic."""
+        """Delete a group's offsets for a topic."""
         result: None = await self._send(Call(OPERATIONS["deleteOffsets"], path={"group": group}, query={"topic": topic}))
         return result
 
     async def reset_offsets(self, group: str, body: types.ResetOffsets) -> types.ResetPlan:
-        """Reset the offsets of a group."""
+        """Reset a group's offsets."""
         result: types.ResetPlan = await self._send(Call(OPERATIONS["resetOffsets"], path={"group": group}, body=body))
         return result
 
     async def elect_leaders(self, body: types.ElectLeaders) -> types.ElectionResults:
-        """Elect leaders of partitions."""
+        """Elect partition leaders."""
         result: types.ElectionResults = await self._send(Call(OPERATIONS["electLeaders"], body=body))
         return result
 
@@ -915,7 +915,7 @@ class AsyncApi:
         return result
 
     async def undrain_node(self, node_id: int) -> types.NodeDetail:
-        """End the draining of a node."""
+        """Stop draining a node."""
         result: types.NodeDetail = await self._send(Call(OPERATIONS["undrainNode"], path={"node_id": node_id}))
         return result
 
@@ -925,7 +925,7 @@ class AsyncApi:
         return result
 
     async def bind_producer(self, name: str) -> types.Producer:
-        """Begin a producer's next epoch."""
+        """Start a producer's next epoch."""
         result: types.Producer = await self._send(Call(OPERATIONS["bindProducer"], path={"name": name}))
         return result
 
@@ -970,7 +970,7 @@ class AsyncApi:
         return result
 
     async def get_queue_positions(self, queue: str) -> types.QueuePositions:
-        """Get the positions of a queue."""
+        """Get a queue's positions."""
         result: types.QueuePositions = await self._send(Call(OPERATIONS["getQueuePositions"], path={"queue": queue}))
         return result
 
@@ -980,7 +980,7 @@ class AsyncApi:
         return result
 
     async def rotate_push_secret(self, queue: str) -> types.SigningSecret:
-        """Replace the secret of pushes."""
+        """Rotate the signing secret."""
         result: types.SigningSecret = await self._send(Call(OPERATIONS["rotatePushSecret"], path={"queue": queue}))
         return result
 
@@ -1000,7 +1000,7 @@ class AsyncApi:
         return result
 
     async def peek_queue(self, queue: str, *, state: str | None = None, key: str | None = None, offset: int | None = None, max_records: int | None = None, encoding: str | None = None) -> types.PeekedRecords:
-        """Look at records."""
+        """Peek at records."""
         result: types.PeekedRecords = await self._send(Call(OPERATIONS["peekQueue"], path={"queue": queue}, query={"state": state, "key": key, "offset": offset, "max_records": max_records, "encoding": encoding}))
         return result
 
@@ -1010,7 +1010,7 @@ class AsyncApi:
         return result
 
     async def seek_queue(self, queue: str, body: types.SeekQueue) -> None:
-        """Move a queue."""
+        """Seek a queue."""
         result: None = await self._send(Call(OPERATIONS["seekQueue"], path={"queue": queue}, body=body))
         return result
 
@@ -1020,12 +1020,12 @@ class AsyncApi:
         return result
 
     async def export_queue(self, queue: str, *, part: int | None = None, snapshot_id: int | None = None) -> types.QueueSnapshotPart:
-        """Export the state of a queue."""
+        """Export a queue's state."""
         result: types.QueueSnapshotPart = await self._send(Call(OPERATIONS["exportQueue"], path={"queue": queue}, query={"part": part, "snapshot_id": snapshot_id}))
         return result
 
     async def import_queue(self, queue: str, body: types.ImportQueue) -> None:
-        """Import the state of a queue."""
+        """Import a queue's state."""
         result: None = await self._send(Call(OPERATIONS["importQueue"], path={"queue": queue}, body=body))
         return result
 
@@ -1035,7 +1035,7 @@ class AsyncApi:
         return result
 
     async def create_reassignment(self, body: types.CreateReassignment) -> types.ReassignmentDetail:
-        """Move partitions to other replicas."""
+        """Reassign partitions."""
         result: types.ReassignmentDetail = await self._send(Call(OPERATIONS["createReassignment"], body=body))
         return result
 
@@ -1065,7 +1065,7 @@ class AsyncApi:
         return result
 
     async def check_acl(self, body: types.AclCheck) -> types.AclDecision:
-        """Check a right."""
+        """Check a permission."""
         result: types.AclDecision = await self._send(Call(OPERATIONS["checkAcl"], body=body))
         return result
 
@@ -1115,7 +1115,7 @@ class AsyncApi:
         return result
 
     async def get_sign_in_methods(self) -> types.SignInMethods:
-        """List the ways to sign in."""
+        """List sign-in methods."""
         result: types.SignInMethods = await self._send(Call(OPERATIONS["getSignInMethods"]))
         return result
 
@@ -1140,7 +1140,7 @@ class AsyncApi:
         return result
 
     async def list_usage(self, *, principal: str | None = None, limit: int | None = None) -> types.UsageList:
-        """List what users hold."""
+        """List resource usage by user."""
         result: types.UsageList = await self._send(Call(OPERATIONS["listUsage"], query={"principal": principal, "limit": limit}))
         return result
 
@@ -1165,7 +1165,7 @@ class AsyncApi:
         return result
 
     async def create_key(self, user: str, body: types.CreateToken) -> types.TokenDetail:
-        """Make an API key."""
+        """Create an API key."""
         result: types.TokenDetail = await self._send(Call(OPERATIONS["createKey"], path={"user": user}, body=body))
         return result
 
@@ -1175,27 +1175,27 @@ class AsyncApi:
         return result
 
     async def get_cluster_stats(self) -> types.ClusterStats:
-        """Get the numbers of the cluster."""
+        """Get cluster statistics."""
         result: types.ClusterStats = await self._send(Call(OPERATIONS["getClusterStats"]))
         return result
 
     async def list_group_stats(self, *, contains: str | None = None, topic: str | None = None, sort: Literal["name", "members", "lag"] | None = None, reverse: bool | None = None, skip: int | None = None, limit: int | None = None) -> types.GroupStatsPage:
-        """List groups with their numbers."""
+        """List groups with their statistics."""
         result: types.GroupStatsPage = await self._send(Call(OPERATIONS["listGroupStats"], query={"contains": contains, "topic": topic, "sort": sort, "reverse": reverse, "skip": skip, "limit": limit}))
         return result
 
     async def get_group_stats(self, group: str) -> types.GroupHistory:
-        """Get the trend of a group."""
+        """Get a group's lag history."""
         result: types.GroupHistory = await self._send(Call(OPERATIONS["getGroupStats"], path={"group": group}))
         return result
 
     async def list_topic_stats(self, *, contains: str | None = None, internal: bool | None = None, sort: Literal["name", "partitions", "records", "size", "rate", "lag"] | None = None, reverse: bool | None = None, skip: int | None = None, limit: int | None = None) -> types.TopicStatsPage:
-        """List topics with their numbers."""
+        """List topics with their statistics."""
         result: types.TopicStatsPage = await self._send(Call(OPERATIONS["listTopicStats"], query={"contains": contains, "internal": internal, "sort": sort, "reverse": reverse, "skip": skip, "limit": limit}))
         return result
 
     async def get_topic_stats(self, topic: str) -> types.TrafficHistory:
-        """Get the rates of a topic."""
+        """Get a topic's throughput."""
         result: types.TrafficHistory = await self._send(Call(OPERATIONS["getTopicStats"], path={"topic": topic}))
         return result
 
@@ -1240,7 +1240,7 @@ class AsyncApi:
         return result
 
     async def get_topic_history(self, topic: str) -> types.TopicHistory:
-        """Get the history of a topic."""
+        """Get a topic's history."""
         result: types.TopicHistory = await self._send(Call(OPERATIONS["getTopicHistory"], path={"topic": topic}))
         return result
 
@@ -1295,12 +1295,12 @@ class AsyncApi:
         return result
 
     async def begin_restore(self, topic: str, body: types.BeginRestore) -> None:
-        """Begin to restore a topic."""
+        """Start restoring a topic."""
         result: None = await self._send(Call(OPERATIONS["beginRestore"], path={"topic": topic}, body=body))
         return result
 
     async def finish_restore(self, topic: str, body: types.FinishRestore) -> None:
-        """Finish the restore of a topic."""
+        """Finish restoring a topic."""
         result: None = await self._send(Call(OPERATIONS["finishRestore"], path={"topic": topic}, body=body))
         return result
 

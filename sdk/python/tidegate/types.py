@@ -4,20 +4,20 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
 
 class AcceptedNode(TypedDict):
-    'A node that has become a member.'
+    'A node that has joined the cluster.'
 
     node_id: int
 
 
 class AccountExport(TypedDict):
-    'All accounts at one moment.'
+    'A consistent snapshot of all accounts (users, keys, tokens, ACLs and quotas), for a backup.'
 
     entries: list[str]
     export_id: str
 
 
 class AccountImport(TypedDict):
-    'Consecutive entries of an export.'
+    "A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive range of them."
 
     entries: list[str]
     export_id: str
@@ -25,14 +25,39 @@ class AccountImport(TypedDict):
     last: bool
 
 
+class AckResult(TypedDict):
+    'The result of one acknowledgement.'
+
+    outcome: str
+    receipt: str
+
+
 class Acl(TypedDict):
-    'A rule. An operation is allowed if an ACL allows it and none denies it.'
+    'An access control rule. An operation is allowed if an ACL allows it and none denies it.'
 
     host: NotRequired[str]
     name: NotRequired[str]
     operation: str
     pattern_type: NotRequired[str]
     permission: NotRequired[str]
+    principal: str
+    resource_type: str
+
+
+class AclChanges(TypedDict):
+    'The ACLs that a request changed.'
+
+    added: list["AclDetail"]
+    removed: list["AclDetail"]
+
+
+class AclCheck(TypedDict):
+    'A permission to check.'
+
+    groups: NotRequired[list[str]]
+    host: NotRequired[str]
+    name: NotRequired[str]
+    operation: str
     principal: str
     resource_type: str
 
@@ -44,13 +69,6 @@ class AclDecision(TypedDict):
     allowed: bool
     detail: str
     reason: str
-
-
-class AclChanges(TypedDict):
-    'What has changed.'
-
-    added: list["AclDetail"]
-    removed: list["AclDetail"]
 
 
 class AclDetail(TypedDict):
@@ -72,17 +90,6 @@ class AclPage(TypedDict):
     next_page_token: NotRequired[str]
 
 
-class AclCheck(TypedDict):
-    'A question about a right.'
-
-    groups: NotRequired[list[str]]
-    host: NotRequired[str]
-    name: NotRequired[str]
-    operation: str
-    principal: str
-    resource_type: str
-
-
 class AddNode(TypedDict):
     'A node to be added.'
 
@@ -90,7 +97,7 @@ class AddNode(TypedDict):
 
 
 class AlterAcls(TypedDict):
-    'Changes of ACLs, at most 1,000 in all.'
+    'Changes to ACLs, at most 1,000 in total.'
 
     add: NotRequired[list["Acl"]]
     grant: NotRequired[list["Grant"]]
@@ -114,7 +121,7 @@ class AlterTopic(TypedDict):
 
 
 class BackoffRequest(TypedDict):
-    'How long a record waits after a failure. Chance adds up to a fifth. A queue that is created with `push` has 5000, 4 and 86400000 by default.'
+    'How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000.'
 
     factor: NotRequired[float]
     first_ms: NotRequired[int]
@@ -122,7 +129,7 @@ class BackoffRequest(TypedDict):
 
 
 class BatchesResponse(TypedDict):
-    'The position of written batches.'
+    'The offsets of the written batches.'
 
     base_offset: NotRequired[int]
     durability: str
@@ -130,7 +137,7 @@ class BatchesResponse(TypedDict):
 
 
 class BeginRestore(TypedDict):
-    'A topic as its backup has it.'
+    "A topic's settings as recorded in its backup."
 
     config: NotRequired[dict[str, str]]
     partitions: int
@@ -139,7 +146,7 @@ class BeginRestore(TypedDict):
 
 
 class BeginTransaction(TypedDict):
-    'How a long transaction begins.'
+    'The options of a long transaction, which spans several requests.'
 
     epoch: NotRequired[int]
     timeout_ms: NotRequired[int]
@@ -189,7 +196,7 @@ class ClusterDetail(TypedDict):
 
 
 class ClusterStats(TypedDict):
-    'The numbers of the cluster.'
+    'Cluster statistics.'
 
     changes: list["ClusterChange"]
     nodes: list["NodeStats"]
@@ -212,7 +219,7 @@ class CommitOffsets(TypedDict):
 
 
 class CommitTransaction(TypedDict):
-    'The end of a long transaction.'
+    'A request to commit a transaction that spans several requests.'
 
     steps: int
 
@@ -241,14 +248,14 @@ class CreateReassignment(TypedDict):
 
 
 class CreateTicket(TypedDict):
-    'A ticket to make.'
+    'A request for a ticket, which is a credential that can be put in the URL of a GET request to one path.'
 
     path: str
     reusable: NotRequired[bool]
 
 
 class CreateToken(TypedDict):
-    'A token or an API key to make.'
+    'A token or an API key to create.'
 
     can_mint: NotRequired[bool]
     expires_in_ms: NotRequired[int]
@@ -270,20 +277,20 @@ DeadLetterOffset: TypeAlias = int
 
 
 class DeadLetterRequest(TypedDict):
-    'Some dead letters, by their offsets in the dead-letter topic. Without a field or a body: all that are there.'
+    'Selects dead letters by their offsets in the dead-letter topic. An empty or missing body selects all of them.'
 
     before_offset: NotRequired[int]
     offsets: NotRequired[list["DeadLetterOffset"]]
 
 
 class DeadLettersChosen(TypedDict):
-    'The effect of a redrive or a discard.'
+    'The response to a request that redrives (delivers again) or discards dead letters.'
 
     count: int
 
 
 class ElectLeaders(TypedDict):
-    'A request for elections.'
+    'A request to elect partition leaders.'
 
     kind: "ElectionKind"
     partitions: NotRequired[list["ElectionPartition"]]
@@ -293,7 +300,7 @@ ElectionKind: TypeAlias = Literal["preferred", "unclean"]
 
 
 class ElectionPartition(TypedDict):
-    'A partition of an election.'
+    'A partition for which to elect a leader.'
 
     partition: int
     topic: str
@@ -315,7 +322,7 @@ class ElectionResults(TypedDict):
 
 
 class EnsureTopic(TypedDict):
-    'The settings that the topic must have. Omitted settings are not compared.'
+    'The settings with which to create the topic. If the topic already exists, it must match the settings that are given.'
 
     config: NotRequired[dict[str, str]]
     partitions: NotRequired[int]
@@ -323,7 +330,7 @@ class EnsureTopic(TypedDict):
 
 
 class ExecuteTransaction(TypedDict):
-    'A whole transaction. It has records, a group, a queue, or several of these.'
+    'A transaction in a single request. It contains records, group offsets, queue acknowledgements, or a combination.'
 
     epoch: NotRequired[int]
     group: NotRequired["TransactionGroup"]
@@ -334,14 +341,14 @@ class ExecuteTransaction(TypedDict):
 
 
 class ExtendItem(TypedDict):
-    'A record that needs more time.'
+    "A request to extend a queue record's lease, because the worker needs more time."
 
     lease_ms: NotRequired[int]
     receipt: str
 
 
 class FailedLoginsItem(TypedDict):
-    'The wrong passwords from one address.'
+    'The failed logins from one address.'
 
     address: str
     failures: int
@@ -350,7 +357,7 @@ class FailedLoginsItem(TypedDict):
 
 
 class FailedLoginsList(TypedDict):
-    'Addresses with wrong passwords.'
+    'The addresses with recent failed logins.'
 
     items: list["FailedLoginsItem"]
 
@@ -422,7 +429,7 @@ class FetchedPartitions(TypedDict):
 
 
 class FetchedRecord(TypedDict):
-    'A stored record, with exactly one of `value`, `text`, `base64`, `tombstone` and, in live streams, `omitted`.'
+    'A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or `omitted` if it is too large for a live stream.'
 
     base64: NotRequired[str]
     headers: NotRequired[list["FetchedHeader"]]
@@ -439,13 +446,13 @@ class FetchedRecord(TypedDict):
 
 
 class FinishRestore(TypedDict):
-    'The end of a restore.'
+    'A request to finish a restore.'
 
     history: str
 
 
 class Grant(TypedDict):
-    'The ACLs of a common role.'
+    'A predefined set of ACLs (a template) for a common kind of client, such as a producer, applied to one principal.'
 
     group: NotRequired["NameOrPrefix"]
     host: NotRequired[str]
@@ -455,7 +462,7 @@ class Grant(TypedDict):
 
 
 class GroupDetail(TypedDict):
-    'A group, with its members and how far it is.'
+    'A consumer group, with its members and its lag.'
 
     epoch: int
     group_id: str
@@ -485,7 +492,7 @@ class GroupItem(TypedDict):
 
 
 class GroupLag(TypedDict):
-    'How far a group is behind.'
+    "A group's lag."
 
     partitions: list["GroupPartition"]
     records: int
@@ -498,8 +505,8 @@ class GroupMemberItem(TypedDict):
 
     assignment: list["PartitionName"]
     assignor: str
-    client_id: str
     away: bool
+    client_id: str
     instance_id: NotRequired[str]
     kafka_protocol: NotRequired[str]
     member_epoch: int
@@ -514,13 +521,13 @@ class GroupOffsets(TypedDict):
 
 
 class GroupPage(TypedDict):
-    'The groups of the node.'
+    'A list of consumer groups.'
 
     items: list["GroupItem"]
 
 
 class GroupPartition(TypedDict):
-    'How far a group is in a partition.'
+    "A group's committed offset and lag in one partition."
 
     lag_records: NotRequired[int]
     lag_seconds: NotRequired[float]
@@ -533,7 +540,7 @@ class GroupPartition(TypedDict):
 
 
 class GroupRates(TypedDict):
-    'How fast a group moves, in offsets per second.'
+    'How fast a group reads and its partitions grow, in offsets per second.'
 
     lag_records: NotRequired[int]
     read: float
@@ -542,7 +549,7 @@ class GroupRates(TypedDict):
 
 
 class GroupStatsItem(TypedDict):
-    'A group with its numbers, in all of its topics.'
+    'A group with its statistics, across all of its topics.'
 
     current: "GroupRates"
     group_id: str
@@ -557,7 +564,7 @@ class GroupStatsItem(TypedDict):
 
 
 class GroupStatsPage(TypedDict):
-    'A page of groups with their numbers.'
+    'A page of groups with their statistics.'
 
     items: list["GroupStatsItem"]
     total: int
@@ -579,7 +586,7 @@ class HealthReport(TypedDict):
 
 
 class Heartbeat(TypedDict):
-    'A sign of life.'
+    'A heartbeat from a group member.'
 
     ack: NotRequired[bool]
     cursor: str
@@ -587,35 +594,35 @@ class Heartbeat(TypedDict):
 
 
 class HistoryEpoch(TypedDict):
-    'The end of a leader epoch.'
+    'A past leader epoch and the offset at which it ended.'
 
     end_offset: int
     leader_epoch: int
 
 
 class HistoryHole(TypedDict):
-    'Offsets whose records are missing.'
+    'A range of offsets whose records were deleted before a backup could copy them.'
 
     from_offset: int
     to_offset: int
 
 
 class HistoryLog(TypedDict):
-    'The records that a topic had between its creation and its deletion.'
+    'One incarnation of a topic, from its creation to its deletion.'
 
     log_id: str
     partitions: list["HistoryPartition"]
 
 
 class HistoryPartition(TypedDict):
-    'One partition of a log.'
+    "A partition's end offset and leader epochs in one incarnation of a topic."
 
     end_offset: int
     epochs: list["HistoryEpoch"]
 
 
 class ImportQueue(TypedDict):
-    'One part of a snapshot, and the partitions whose state it replaces.'
+    "A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed partitions."
 
     data: str
     import_id: int
@@ -632,7 +639,7 @@ class ImportQueueSource(TypedDict):
 
 
 class JoinGroup(TypedDict):
-    'What a member subscribes to.'
+    "A request to join a consumer group, with the member's subscription and settings."
 
     assignor: NotRequired[str]
     client_id: NotRequired[str]
@@ -649,7 +656,7 @@ class JoinGroup(TypedDict):
 
 
 class KafkaRestOffset(TypedDict):
-    'The position of a record, or why it has none.'
+    "One record's result in a Kafka REST proxy produce response: its partition and offset, or an error."
 
     error: Any
     error_code: Any
@@ -665,7 +672,7 @@ class LastOffset(TypedDict):
 
 
 class LeaveGroup(TypedDict):
-    'The end of a membership.'
+    'A request to leave a group.'
 
     cursor: NotRequired[str]
     keep_partitions: NotRequired[bool]
@@ -721,7 +728,7 @@ MovingPartition = TypedDict("MovingPartition", {
 
 
 class NackItem(TypedDict):
-    'A record that has failed.'
+    'A negative acknowledgement: the worker failed to process this queue record.'
 
     delay_ms: NotRequired[int]
     error: NotRequired[str]
@@ -729,7 +736,7 @@ class NackItem(TypedDict):
 
 
 class NameOrPrefix(TypedDict):
-    'One name, or all names with a prefix. Exactly one field is given. No character has a special meaning.'
+    'Matches one name, or all names with a prefix. Specify exactly one field. There are no wildcard characters.'
 
     name: NotRequired[str]
     prefix: NotRequired[str]
@@ -756,7 +763,7 @@ class NodeList(TypedDict):
 
 
 class NodeStats(TypedDict):
-    'The numbers of a node.'
+    "A node's statistics."
 
     disk_free_bytes: NotRequired[int]
     disk_total_bytes: NotRequired[int]
@@ -767,7 +774,7 @@ class NodeStats(TypedDict):
 
 
 class NodeVersions(TypedDict):
-    'The program of a node, as of its last start.'
+    "A node's release and the cluster versions that it supports, as of the node's last start."
 
     max_version: int
     min_version: int
@@ -787,7 +794,7 @@ class OffsetItem(TypedDict):
 
 
 class OmittedRecord(TypedDict):
-    'In a live stream, this stands for the key, value and headers of a record that does not fit into a message.'
+    'In a live stream, this replaces the key, value and headers of a record that is too large for a message.'
 
     bytes: int
     href: str
@@ -857,27 +864,27 @@ class PartitionTrimmed(TypedDict):
 
 
 class PatternDetail(TypedDict):
-    'One name, or all names with a prefix. Exactly one field is given. No character has a special meaning.'
+    'Matches one name, or all names with a prefix. Exactly one field is present. There are no wildcard characters.'
 
     name: NotRequired[str]
     prefix: NotRequired[str]
 
 
 class PausedPartition(TypedDict):
-    'A partition to leave out.'
+    'A partition from which a poll should return no records.'
 
     partition: int
     topic: str
 
 
 class PeekedRecords(TypedDict):
-    'Some records of a queue.'
+    "The response to a peek, which shows a queue's records without leasing them."
 
     records: list["QueuedRecord"]
 
 
 class PlannedOffset(TypedDict):
-    'The change of one offset.'
+    "One partition's committed offset before and after a reset."
 
     expected_next_offset: NotRequired[int]
     next_offset: int
@@ -886,7 +893,7 @@ class PlannedOffset(TypedDict):
 
 
 class PollGroup(TypedDict):
-    'The request for new records.'
+    "A group member's request for its next records."
 
     ack: NotRequired[bool]
     contains: NotRequired[str]
@@ -985,7 +992,7 @@ class Problem(TypedDict):
 
 
 class ProblemItem(TypedDict):
-    'A rule that the request breaks.'
+    'One validation error in a request.'
 
     code: str
     detail: str
@@ -1033,7 +1040,7 @@ class ProduceResult(TypedDict):
 
 
 class ProducedPart(TypedDict):
-    'The result of one part of a transaction.'
+    "The offsets written for one entry of a transaction's `produce` list."
 
     results: list["ProduceResult"]
     topic: str
@@ -1048,7 +1055,7 @@ class Producer(TypedDict):
 
 
 class ProducerName(TypedDict):
-    'A name that `bindProducer` has bound.'
+    'A producer name to which `bindProducer` has assigned a producer id.'
 
     epoch: int
     name: str
@@ -1072,7 +1079,7 @@ ProposedMove = TypedDict("ProposedMove", {
 
 
 class PushRequest(TypedDict):
-    'An endpoint to which the queue sends its records, signed as Standard Webhooks. It is always replaced as a whole, and needs `alter_configs` on the queue.'
+    'An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the whole object. Setting it requires `alter_configs` on the queue.'
 
     concurrency: NotRequired[int]
     format: NotRequired[str]
@@ -1082,7 +1089,7 @@ class PushRequest(TypedDict):
 
 
 class PushResult(TypedDict):
-    'One request to an endpoint.'
+    "The result of one request to a queue's push (webhook) endpoint."
 
     duration_ms: int
     error: NotRequired[str]
@@ -1093,14 +1100,14 @@ class PushResult(TypedDict):
 
 
 class PutUser(TypedDict):
-    'The settings of a user. A missing field stays as it is.'
+    "A user's settings. Omitted fields keep their values."
 
     groups: NotRequired[list[str]]
     password: NotRequired[str]
 
 
 class QueueBackoff(TypedDict):
-    'How long a record waits after a failure.'
+    'How long a record waits before it is retried after a failure.'
 
     factor: float
     first_ms: int
@@ -1108,7 +1115,7 @@ class QueueBackoff(TypedDict):
 
 
 class QueueDetail(TypedDict):
-    'A queue. The fields up to `push` have the meanings of its request.'
+    "A queue's settings and statistics. The settings have the same meaning as in the request that creates a queue."
 
     backoff: "QueueBackoff"
     created_at: int
@@ -1129,7 +1136,7 @@ class QueueDetail(TypedDict):
 
 
 class QueueKey(TypedDict):
-    'A key with open records, and the first of them.'
+    'A record key with a backlog in the queue, and the delivery state of the first record in that backlog.'
 
     error: NotRequired[str]
     failures: int
@@ -1140,21 +1147,21 @@ class QueueKey(TypedDict):
 
 
 class QueueOffsetRange(TypedDict):
-    'Consecutive offsets.'
+    'A range of consecutive offsets.'
 
     end: int
     start: int
 
 
 class QueuePage(TypedDict):
-    'Some queues.'
+    'A page of queues.'
 
     items: list["QueueDetail"]
     next_page_token: NotRequired[str]
 
 
 class QueuePartitionPosition(TypedDict):
-    'Where a queue is in a partition.'
+    "A queue's position in one partition."
 
     next_offset: int
     open: list["QueueOffsetRange"]
@@ -1163,13 +1170,13 @@ class QueuePartitionPosition(TypedDict):
 
 
 class QueuePositions(TypedDict):
-    'The positions of a queue.'
+    "A queue's progress in each partition."
 
     positions: list["QueuePartitionPosition"]
 
 
 class QueuePush(TypedDict):
-    'The endpoint of a queue.'
+    'The webhook endpoint to which a queue pushes its records.'
 
     concurrency: int
     format: str
@@ -1179,7 +1186,7 @@ class QueuePush(TypedDict):
 
 
 class QueuePushStatus(TypedDict):
-    'In `getQueue`: how the pushes fare. It begins anew when the queue changes, or its coordinator moves.'
+    "Only in `getQueue`: the status of the queue's pushes. It is reset when the queue is changed or its coordinator moves."
 
     attempts: list["PushResult"]
     breaker_open: bool
@@ -1187,7 +1194,7 @@ class QueuePushStatus(TypedDict):
 
 
 class QueueSeekPosition(TypedDict):
-    'Where a queue goes on in a partition.'
+    'The position at which a queue resumes in one partition.'
 
     next_offset: int
     open: NotRequired[list["QueueSeekRange"]]
@@ -1196,7 +1203,7 @@ class QueueSeekPosition(TypedDict):
 
 
 class QueueSeekRange(TypedDict):
-    'Consecutive offsets that are delivered.'
+    'A range of consecutive offsets to deliver.'
 
     end: int
     start: int
@@ -1220,7 +1227,7 @@ QueueSettingsRequest = TypedDict("QueueSettingsRequest", {
 
 
 class QueueSnapshotPart(TypedDict):
-    'One part of the state of a queue.'
+    "One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per part."
 
     data: str
     part_count: int
@@ -1229,7 +1236,7 @@ class QueueSnapshotPart(TypedDict):
 
 
 class QueueSnapshotSource(TypedDict):
-    'A partition in the snapshot of a queue.'
+    "A partition for which a queue's snapshot holds delivery state."
 
     dead_letters: bool
     first_unfinished_offset: NotRequired[int]
@@ -1239,17 +1246,19 @@ class QueueSnapshotSource(TypedDict):
 
 
 class QueueStall(TypedDict):
-    "Why a part of a queue's work has stopped."
+    'A problem that keeps a queue from reading, pushing or dead-lettering records.'
 
     cause: str
     detail: str
 
 
 class QueueStatus(TypedDict):
-    'How far a queue is. It is absent after a change, and in a list if the coordinator has not answered.'
+    "A queue's statistics. Absent in the response to an update, and in a list if the coordinator did not respond."
 
+    blocked: int
     dead: int
     dead_lettering: int
+    delayed: int
     leased: int
     longest_keys: NotRequired[list["QueueKey"]]
     oldest_ready_seconds: NotRequired[float]
@@ -1257,15 +1266,13 @@ class QueueStatus(TypedDict):
     ready: int
     share_consumers: int
     stalls: list["QueueStall"]
-    delayed: int
     totals: "QueueTotals"
     unread: int
-    blocked: int
     waiting_workers: int
 
 
 class QueueTotals(TypedDict):
-    'The records that have ended since the queue was created.'
+    'The number of records that the queue has finished since it was created, by outcome.'
 
     acknowledged: int
     compacted: int
@@ -1324,14 +1331,14 @@ class QuorumMember(TypedDict):
 
 
 class Quota(TypedDict):
-    'The limits of a user, for all its credentials together.'
+    "A user's rate limits, which apply to all of the user's credentials combined."
 
     principal: str
     rate: "Rate"
 
 
 class QuotaDetail(TypedDict):
-    'The limits of a user.'
+    "A user's quota (rate limits)."
 
     principal: str
     rate: "RateDetail"
@@ -1344,7 +1351,7 @@ class QuotaList(TypedDict):
 
 
 class Rate(TypedDict):
-    'Limits on each node. A missing field is no limit. Each rate allows a burst of one second.'
+    'Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one second.'
 
     bytes_in_per_second: NotRequired[int]
     bytes_out_per_second: NotRequired[int]
@@ -1353,7 +1360,7 @@ class Rate(TypedDict):
 
 
 class RateDetail(TypedDict):
-    'Limits on each node. A missing field is no limit. Each rate allows a burst of one second.'
+    'Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one second.'
 
     bytes_in_per_second: NotRequired[int]
     bytes_out_per_second: NotRequired[int]
@@ -1372,7 +1379,7 @@ class ReassignmentDetail(TypedDict):
 
 
 class ReassignmentGoal(TypedDict):
-    'What a plan is to achieve.'
+    'A request for a reassignment plan: which topics to balance across which brokers.'
 
     min_replication_factor: NotRequired[int]
     nodes: NotRequired[list[int]]
@@ -1380,13 +1387,13 @@ class ReassignmentGoal(TypedDict):
 
 
 class ReassignmentList(TypedDict):
-    'Reassignments.'
+    'A list of reassignments.'
 
     items: list["ReassignmentDetail"]
 
 
 class ReassignmentPlan(TypedDict):
-    'The moves that achieve a goal.'
+    'A proposed reassignment: the partition moves that would balance the requested topics.'
 
     partitions: list["ProposedMove"]
 
@@ -1405,7 +1412,7 @@ class ReceiveRecords(TypedDict):
 
 
 class ReceivedRecords(TypedDict):
-    'Records under one lease.'
+    'Records that are leased to the worker.'
 
     lease_ms: int
     records: list["QueuedRecord"]
@@ -1430,14 +1437,14 @@ class RecordOutcome(TypedDict):
 
 
 class RejectItem(TypedDict):
-    'A record that can never succeed.'
+    'A rejection: this queue record can never be processed, so it becomes a dead letter without further retries.'
 
     error: NotRequired[str]
     receipt: str
 
 
 class RemovedRecords(TypedDict):
-    'The records that a partition lacks between its start and its end.'
+    "The records that are missing between a partition's start and its end."
 
     holes: list["HistoryHole"]
     partition: int
@@ -1445,13 +1452,13 @@ class RemovedRecords(TypedDict):
 
 
 class ReplaceNode(TypedDict):
-    'The node that replaces a lost one.'
+    'A request to replace a node whose data directory is lost.'
 
     peer_address: NotRequired[str]
 
 
 class ResetOffsets(TypedDict):
-    "Where a group continues: exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset outside a partition becomes the partition's nearest end."
+    'The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset that is out of range is clamped to the start or the end of the partition.'
 
     at: NotRequired[str]
     dry_run: NotRequired[bool]
@@ -1463,21 +1470,21 @@ class ResetOffsets(TypedDict):
 
 
 class ResetPlan(TypedDict):
-    'The offsets of a group before and after a reset.'
+    "A group's offsets before and after a reset."
 
     applied: bool
     offsets: list["PlannedOffset"]
 
 
 class Revocation(TypedDict):
-    'What has stopped together with a credential.'
+    'The queues and transactions that were affected by revoking a credential.'
 
     aborted_transactions: NotRequired[list[str]]
     stalled_queues: list[str]
 
 
 class ScopeDetail(TypedDict):
-    'What a token is limited to. It may do only what the ACLs of its principal allow as well.'
+    "Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal."
 
     actions: list[str]
     cluster: NotRequired[bool]
@@ -1528,7 +1535,7 @@ class SearchTopic(TypedDict):
 
 
 class SeekPosition(TypedDict):
-    'Where a member goes on in a partition.'
+    'The offset from which a member continues in a partition.'
 
     next_offset: int
     partition: int
@@ -1536,7 +1543,7 @@ class SeekPosition(TypedDict):
 
 
 class SeekQueue(TypedDict):
-    'Where a queue goes on: exactly one of `to`, `timestamp` and `positions`.'
+    'The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`.'
 
     positions: NotRequired[list["QueueSeekPosition"]]
     timestamp: NotRequired[int]
@@ -1545,7 +1552,7 @@ class SeekQueue(TypedDict):
 
 
 class SettleRecords(TypedDict):
-    'What has become of delivered records. The verdicts are taken in the order of these fields.'
+    'Acknowledgements for delivered records. They are applied in the order of these fields.'
 
     ack: NotRequired[list[str]]
     extend: NotRequired[list["ExtendItem"]]
@@ -1555,13 +1562,13 @@ class SettleRecords(TypedDict):
 
 
 class SettledRecords(TypedDict):
-    'The results of verdicts.'
+    'The results of the acknowledgements.'
 
     results: list["AckResult"]
 
 
 class SignInMethods(TypedDict):
-    'The ways to sign in, besides a token.'
+    'The available sign-in methods, in addition to tokens.'
 
     password: bool
     providers: list["SignInProvider"]
@@ -1577,13 +1584,13 @@ class SignInProvider(TypedDict):
 
 
 class SigningSecret(TypedDict):
-    'A new secret.'
+    "A newly generated secret for signing a queue's webhook requests."
 
     signing_secret: str
 
 
 class SkippedRecords(TypedDict):
-    'A change of a partition that concerns the group.'
+    'A gap in a partition, caused by retention, truncation or compaction.'
 
     from_offset: int
     partition: int
@@ -1593,20 +1600,20 @@ class SkippedRecords(TypedDict):
 
 
 class StepWritten(TypedDict):
-    'A written step. No reader gets its records before the commit.'
+    'The response to one write request (step) of an open transaction. Its records become visible only after the commit.'
 
     produced: list["ProducedPart"]
 
 
 class StreamResponse(TypedDict):
-    'The result of a stream.'
+    'The result of a streamed produce request.'
 
     committed_records: int
     last: list["LastOffset"]
 
 
 class Ticket(TypedDict):
-    'A ticket.'
+    'A credential that can be put in the URL of a GET request to one path.'
 
     expires_at: int
     ticket: str
@@ -1636,7 +1643,7 @@ class TokenPage(TypedDict):
 
 
 class TokenScope(TypedDict):
-    'What a token is limited to. It may do only what the ACLs of its principal allow as well.'
+    "Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal."
 
     actions: list[str]
     cluster: NotRequired[bool]
@@ -1648,7 +1655,7 @@ class TokenScope(TypedDict):
 
 
 class TokenWrites(TypedDict):
-    'What each record that a token writes must have.'
+    'Constraints on every record that a token writes.'
 
     headers: NotRequired[dict[str, str]]
     key: NotRequired[str]
@@ -1678,7 +1685,7 @@ class TopicDifference(TypedDict):
 
 
 class TopicHistory(TypedDict):
-    'What the records of a topic do not show of its past.'
+    "The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore: the topic's leader epochs and missing offset ranges."
 
     logs: list["HistoryLog"]
     removed: list["RemovedRecords"]
@@ -1692,7 +1699,7 @@ class TopicPage(TypedDict):
 
 
 class TopicStatsItem(TypedDict):
-    'A topic with its numbers. Partitions that are offline count as empty.'
+    'A topic with its statistics. Partitions that are offline count as empty.'
 
     group_count: int
     internal: bool
@@ -1707,7 +1714,7 @@ class TopicStatsItem(TypedDict):
 
 
 class TopicStatsPage(TypedDict):
-    'A page of topics with their numbers.'
+    'A page of topics with their statistics.'
 
     items: list["TopicStatsItem"]
     total: int
@@ -1723,7 +1730,7 @@ class TopicSummary(TypedDict):
 
 
 class TrafficHistory(TypedDict):
-    "The rates of the last hour, or since the node's start."
+    'Throughput over the last hour, or since the node started if that was more recent.'
 
     current: "TrafficRates"
     interval_ms: int
@@ -1731,7 +1738,7 @@ class TrafficHistory(TypedDict):
 
 
 class TrafficRates(TypedDict):
-    'Records and stored bytes per second.'
+    'Throughput in records and stored bytes per second.'
 
     bytes_in: float
     bytes_out: float
@@ -1766,7 +1773,7 @@ class TransactionCommitted(TypedDict):
 
 
 class TransactionDetail(TypedDict):
-    'A transaction. One that has ended has no partitions and no groups.'
+    'A transaction. A completed transaction lists no partitions and no groups.'
 
     age_ms: int
     begun_at: int
@@ -1782,7 +1789,7 @@ class TransactionDetail(TypedDict):
 
 
 class TransactionGroup(TypedDict):
-    'How far a transaction moves a consumer group. A member sends `id`, `member_id` and both cursors. For a group without members, the fields are `id` and `offsets`.'
+    'The consumer group offsets that a transaction commits. A member sends `id`, `member_id` and both cursors. For a group without members, send `id` and `offsets`.'
 
     cursor: NotRequired[str]
     from_cursor: NotRequired[str]
@@ -1817,14 +1824,14 @@ class TransactionPartition(TypedDict):
 
 
 class TransactionQueue(TypedDict):
-    'The records of a queue that a transaction acknowledges. Each must be under its lease, which lasts until the transaction ends. Otherwise the answer is 409 `lease-over` or `lease-lost`, also to a repetition without a key.'
+    'The queue records that a transaction acknowledges. Each must still be leased, and its lease then lasts until the transaction ends. Otherwise the response is 409 `lease-over` or `lease-lost`, which a retry without an idempotency key also receives.'
 
     ack: list[str]
     name: str
 
 
 class TransactionalIdClaimed(TypedDict):
-    'The new holder of a name. `beginTransaction` and `executeTransaction` take both fields.'
+    'A claimed transactional id. Pass both fields to `beginTransaction` or `executeTransaction`.'
 
     epoch: int
     transactional_id: str
@@ -1845,7 +1852,7 @@ class UnsearchedRange(TypedDict):
 
 
 class UpgradePlan(TypedDict):
-    'The cluster version, and the versions of the nodes.'
+    'The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each node supports.'
 
     cluster_version: int
     nodes: list["NodeVersions"]
@@ -1853,22 +1860,22 @@ class UpgradePlan(TypedDict):
 
 
 class UsageItem(TypedDict):
-    'What one user holds of one pool.'
+    "One user's usage of one resource."
 
     limit: int
-    resource: str
     principal: str
+    resource: str
     used: int
 
 
 class UsageList(TypedDict):
-    'What users hold.'
+    'Resource usage by user.'
 
     items: list["UsageItem"]
 
 
 class UserDetail(TypedDict):
-    'A user that the cluster knows itself. Users of identity providers and of certificates need no entry.'
+    'A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate need no entry.'
 
     created_at: int
     groups: list[str]
@@ -1884,15 +1891,8 @@ class UserPage(TypedDict):
     next_page_token: NotRequired[str]
 
 
-class AckResult(TypedDict):
-    'What a verdict has done.'
-
-    outcome: str
-    receipt: str
-
-
 class WantedReplicas(TypedDict):
-    'The replicas that a partition is to have.'
+    'The target replicas of a partition.'
 
     partition: int
     replicas: list[int]
@@ -1900,7 +1900,7 @@ class WantedReplicas(TypedDict):
 
 
 class WriteStep(TypedDict):
-    'A step of a long transaction. It has records, a group, a queue, or several of these.'
+    'One write request (step) of a multi-request transaction, with any of records, group offsets and queue acknowledgements.'
 
     group: NotRequired["TransactionGroup"]
     produce: NotRequired[list["TransactionPart"]]
@@ -1908,7 +1908,7 @@ class WriteStep(TypedDict):
 
 
 class WritesDetail(TypedDict):
-    'What each record that a token writes must have.'
+    'Constraints on every record that a token writes.'
 
     headers: NotRequired[dict[str, str]]
     key: NotRequired[str]

@@ -1,9 +1,9 @@
-// The calls of the API. Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`.
+// The operations of the API. Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`.
 
 import type { CallOptions, Operation } from './operation.js';
 import type * as types from './types.js';
 
-/** One function for each operation. It returns the body of the answer, or throws. */
+/** One function for each operation. Each returns the response body or throws an error. */
 export interface Api {
   /** Check that the process is alive. */
   getLiveness(request?: CallOptions): Promise<types.HealthReport>;
@@ -33,7 +33,7 @@ export interface Api {
   getGroup(request: { path: { 'group': string } } & CallOptions): Promise<types.GroupDetail>;
   /** Delete a group. */
   deleteGroup(request: { path: { 'group': string } } & CallOptions): Promise<undefined>;
-  /** Get the lag of a group. */
+  /** Get a group's lag. */
   getGroupLag(request: { path: { 'group': string } } & CallOptions): Promise<types.GroupLag>;
   /** Join a group. */
   joinGroup(request: { path: { 'group': string; 'member': string }; body: types.JoinGroup | string } & CallOptions): Promise<types.MemberState>;
@@ -43,19 +43,19 @@ export interface Api {
   heartbeat(request: { path: { 'group': string; 'member': string }; body: types.Heartbeat | string } & CallOptions): Promise<types.MemberState>;
   /** Leave a group with POST. */
   leaveGroupByPost(request: { path: { 'group': string; 'member': string }; body: types.LeaveGroup | string } & CallOptions): Promise<undefined>;
-  /** Commit offsets of a member. */
+  /** Commit a member's offsets. */
   commitMemberOffsets(request: { path: { 'group': string; 'member': string }; body: types.CommitMemberOffsets | string } & CallOptions): Promise<undefined>;
   /** Poll a group. */
   pollGroup(request: { path: { 'group': string; 'member': string }; body: types.PollGroup | string } & CallOptions): Promise<types.PollResponse>;
-  /** Get the offsets of a group. */
+  /** Get a group's offsets. */
   getGroupOffsets(request: { path: { 'group': string } } & CallOptions): Promise<types.GroupOffsets>;
   /** Commit offsets. */
   commitOffsets(request: { path: { 'group': string }; body: types.CommitOffsets | string } & CallOptions): Promise<undefined>;
-  /** Delete the offsets of a topic. */
+  /** Delete a group's offsets for a topic. */
   deleteOffsets(request: { path: { 'group': string }; query: { 'topic': string } } & CallOptions): Promise<undefined>;
-  /** Reset the offsets of a group. */
+  /** Reset a group's offsets. */
   resetOffsets(request: { path: { 'group': string }; body: types.ResetOffsets | string } & CallOptions): Promise<types.ResetPlan>;
-  /** Elect leaders of partitions. */
+  /** Elect partition leaders. */
   electLeaders(request: { body: types.ElectLeaders | string } & CallOptions): Promise<types.ElectionResults>;
   /** Show the limits. */
   getLimits(request?: CallOptions): Promise<types.LimitsResponse>;
@@ -71,11 +71,11 @@ export interface Api {
   drainNode(request: { path: { 'node_id': number } } & CallOptions): Promise<types.NodeDetail>;
   /** Replace a node whose data directory is lost. */
   replaceNode(request: { path: { 'node_id': number }; body: types.ReplaceNode | string } & CallOptions): Promise<types.AcceptedNode>;
-  /** End the draining of a node. */
+  /** Stop draining a node. */
   undrainNode(request: { path: { 'node_id': number } } & CallOptions): Promise<types.NodeDetail>;
   /** Get a producer id. */
   initProducer(request?: CallOptions): Promise<types.Producer>;
-  /** Begin a producer's next epoch. */
+  /** Start a producer's next epoch. */
   bindProducer(request: { path: { 'name': string } } & CallOptions): Promise<types.Producer>;
   /** Unbind a producer's name. */
   unbindProducer(request: { path: { 'name': string } } & CallOptions): Promise<undefined>;
@@ -93,11 +93,11 @@ export interface Api {
   discardDeadLetters(request: { path: { 'queue': string }; body: types.DeadLetterRequest | string } & CallOptions): Promise<types.DeadLettersChosen>;
   /** Receive one value. */
   receiveValue(request: { path: { 'queue': string }; query?: { 'max_wait_ms'?: number; 'lease_ms'?: number; 'worker'?: string }; headers?: { 'Idempotency-Key'?: string } } & CallOptions): Promise<Uint8Array | undefined>;
-  /** Get the positions of a queue. */
+  /** Get a queue's positions. */
   getQueuePositions(request: { path: { 'queue': string } } & CallOptions): Promise<types.QueuePositions>;
   /** Stop pushing. */
   deletePush(request: { path: { 'queue': string } } & CallOptions): Promise<undefined>;
-  /** Replace the secret of pushes. */
+  /** Rotate the signing secret. */
   rotatePushSecret(request: { path: { 'queue': string } } & CallOptions): Promise<types.SigningSecret>;
   /** Test the endpoint. */
   testPush(request: { path: { 'queue': string } } & CallOptions): Promise<types.PushResult>;
@@ -105,21 +105,21 @@ export interface Api {
   settleRecord(request: { path: { 'queue': string; 'receipt': string; 'ack_type': string }; query?: { 'delay_ms'?: number; 'error'?: string; 'lease_ms'?: number } } & CallOptions): Promise<undefined>;
   /** Receive records. */
   receiveRecords(request: { path: { 'queue': string }; headers?: { 'Idempotency-Key'?: string }; body: types.ReceiveRecords | string } & CallOptions): Promise<types.ReceivedRecords>;
-  /** Look at records. */
+  /** Peek at records. */
   peekQueue(request: { path: { 'queue': string }; query?: { 'state'?: string; 'key'?: string; 'offset'?: number; 'max_records'?: number; 'encoding'?: string } } & CallOptions): Promise<types.PeekedRecords>;
   /** Redrive dead letters. */
   redriveDeadLetters(request: { path: { 'queue': string }; body: types.DeadLetterRequest | string } & CallOptions): Promise<types.DeadLettersChosen>;
-  /** Move a queue. */
+  /** Seek a queue. */
   seekQueue(request: { path: { 'queue': string }; body: types.SeekQueue | string } & CallOptions): Promise<undefined>;
   /** Settle records. */
   settleRecords(request: { path: { 'queue': string }; body: types.SettleRecords | string } & CallOptions): Promise<types.SettledRecords>;
-  /** Export the state of a queue. */
+  /** Export a queue's state. */
   exportQueue(request: { path: { 'queue': string }; query?: { 'part'?: number; 'snapshot_id'?: number } } & CallOptions): Promise<types.QueueSnapshotPart>;
-  /** Import the state of a queue. */
+  /** Import a queue's state. */
   importQueue(request: { path: { 'queue': string }; body: types.ImportQueue | string } & CallOptions): Promise<undefined>;
   /** List reassignments. */
   listReassignments(request?: CallOptions): Promise<types.ReassignmentList>;
-  /** Move partitions to other replicas. */
+  /** Reassign partitions. */
   createReassignment(request: { body: types.CreateReassignment | string } & CallOptions): Promise<types.ReassignmentDetail>;
   /** Plan a reassignment. */
   planReassignment(request: { body: types.ReassignmentGoal | string } & CallOptions): Promise<types.ReassignmentPlan>;
@@ -131,7 +131,7 @@ export interface Api {
   listAcls(request?: { query?: { 'principal'?: string; 'resource_type'?: string; 'name'?: string; 'limit'?: number; 'page_token'?: string } } & CallOptions): Promise<types.AclPage>;
   /** Add and remove ACLs. */
   alterAcls(request: { body: types.AlterAcls | string } & CallOptions): Promise<types.AclChanges>;
-  /** Check a right. */
+  /** Check a permission. */
   checkAcl(request: { body: types.AclCheck | string } & CallOptions): Promise<types.AclDecision>;
   /** Export the accounts. */
   exportAccounts(request?: CallOptions): Promise<types.AccountExport>;
@@ -151,7 +151,7 @@ export interface Api {
   createSession(request?: CallOptions): Promise<types.TokenDetail>;
   /** Sign out a browser. */
   deleteSession(request?: CallOptions): Promise<undefined>;
-  /** List the ways to sign in. */
+  /** List sign-in methods. */
   getSignInMethods(request?: CallOptions): Promise<types.SignInMethods>;
   /** Get a ticket. */
   createTicket(request: { body: types.CreateTicket | string } & CallOptions): Promise<types.Ticket>;
@@ -161,7 +161,7 @@ export interface Api {
   createToken(request: { body: types.CreateToken | string } & CallOptions): Promise<types.TokenDetail>;
   /** Revoke a token or a key. */
   revokeToken(request: { path: { 'token_id': string } } & CallOptions): Promise<types.Revocation>;
-  /** List what users hold. */
+  /** List resource usage by user. */
   listUsage(request?: { query?: { 'principal'?: string; 'limit'?: number } } & CallOptions): Promise<types.UsageList>;
   /** List users. */
   listUsers(request?: { query?: { 'limit'?: number; 'page_token'?: string } } & CallOptions): Promise<types.UserPage>;
@@ -171,19 +171,19 @@ export interface Api {
   putUser(request: { path: { 'user': string }; body: types.PutUser | string } & CallOptions): Promise<types.UserDetail>;
   /** Delete a user. */
   deleteUser(request: { path: { 'user': string } } & CallOptions): Promise<types.Revocation>;
-  /** Make an API key. */
+  /** Create an API key. */
   createKey(request: { path: { 'user': string }; body: types.CreateToken | string } & CallOptions): Promise<types.TokenDetail>;
   /** Describe the caller. */
   getCaller(request?: CallOptions): Promise<types.CallerDetail>;
-  /** Get the numbers of the cluster. */
+  /** Get cluster statistics. */
   getClusterStats(request?: CallOptions): Promise<types.ClusterStats>;
-  /** List groups with their numbers. */
+  /** List groups with their statistics. */
   listGroupStats(request?: { query?: { 'contains'?: string; 'topic'?: string; 'sort'?: "name" | "members" | "lag"; 'reverse'?: boolean; 'skip'?: number; 'limit'?: number } } & CallOptions): Promise<types.GroupStatsPage>;
-  /** Get the trend of a group. */
+  /** Get a group's lag history. */
   getGroupStats(request: { path: { 'group': string } } & CallOptions): Promise<types.GroupHistory>;
-  /** List topics with their numbers. */
+  /** List topics with their statistics. */
   listTopicStats(request?: { query?: { 'contains'?: string; 'internal'?: boolean; 'sort'?: "name" | "partitions" | "records" | "size" | "rate" | "lag"; 'reverse'?: boolean; 'skip'?: number; 'limit'?: number } } & CallOptions): Promise<types.TopicStatsPage>;
-  /** Get the rates of a topic. */
+  /** Get a topic's throughput. */
   getTopicStats(request: { path: { 'topic': string } } & CallOptions): Promise<types.TrafficHistory>;
   /** List topics. */
   listTopics(request?: { query?: { 'prefix'?: string; 'limit'?: number; 'page_token'?: string } } & CallOptions): Promise<types.TopicPage>;
@@ -201,7 +201,7 @@ export interface Api {
   exportCsv(request: { path: { 'topic': string }; query?: { 'order'?: "oldest" | "newest"; 'partitions'?: string; 'key_partition_only'?: boolean; 'from_offset'?: number; 'to_offset'?: number; 'from_timestamp'?: number; 'to_timestamp'?: number; 'key'?: string; 'key_prefix'?: string; 'contains'?: string; 'header'?: Array<string>; 'filter'?: string; 'skip_expired'?: boolean } } & CallOptions): Promise<Uint8Array>;
   /** Export records as NDJSON. */
   exportNdjson(request: { path: { 'topic': string }; query?: { 'order'?: "oldest" | "newest"; 'partitions'?: string; 'key_partition_only'?: boolean; 'from_offset'?: number; 'to_offset'?: number; 'from_timestamp'?: number; 'to_timestamp'?: number; 'key'?: string; 'key_prefix'?: string; 'contains'?: string; 'header'?: Array<string>; 'filter'?: string; 'skip_expired'?: boolean } } & CallOptions): Promise<Uint8Array>;
-  /** Get the history of a topic. */
+  /** Get a topic's history. */
   getTopicHistory(request: { path: { 'topic': string } } & CallOptions): Promise<types.TopicHistory>;
   /** Fetch stored batches. */
   fetchBatches(request: { path: { 'topic': string; 'partition': number }; query?: { 'offset'?: number; 'timestamp'?: number; 'tail'?: number; 'at'?: "earliest" | "latest"; 'offset_reset'?: string; 'max_bytes'?: number; 'min_bytes'?: number; 'max_wait_ms'?: number; 'rack'?: string; 'isolation'?: "read_committed" | "read_uncommitted" } } & CallOptions): Promise<Uint8Array>;
@@ -223,9 +223,9 @@ export interface Api {
   produceRecords(request: { path: { 'topic': string }; query?: { 'acks'?: "all" | "leader" | "none"; 'timeout_ms'?: number }; headers?: { 'Idempotency-Key'?: string }; body: types.ProduceRequest | string } & CallOptions): Promise<types.ProduceResponse>;
   /** Produce a stream of records. */
   produceStream(request: { path: { 'topic': string }; query?: { 'acks'?: "all" | "leader" | "none"; 'timeout_ms'?: number }; headers?: { 'Idempotency-Key'?: string }; body: Uint8Array | string } & CallOptions): Promise<types.StreamResponse>;
-  /** Begin to restore a topic. */
+  /** Start restoring a topic. */
   beginRestore(request: { path: { 'topic': string }; body: types.BeginRestore | string } & CallOptions): Promise<undefined>;
-  /** Finish the restore of a topic. */
+  /** Finish restoring a topic. */
   finishRestore(request: { path: { 'topic': string }; body: types.FinishRestore | string } & CallOptions): Promise<undefined>;
   /** Search a topic. */
   searchTopic(request: { path: { 'topic': string }; body: types.SearchTopic | string } & CallOptions): Promise<types.SearchPage>;

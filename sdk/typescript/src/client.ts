@@ -1,4 +1,4 @@
-// The client over HTTP.
+// The HTTP client: producing, consumer groups, streams, queue workers and transactions.
 
 import type { Api } from './api.js';
 import { isRetryable } from './errors.js';
@@ -15,9 +15,9 @@ import { type Handler, type Queue, Worker } from './worker.js';
 const RECEIVE_MS = 20_000;
 
 export type WorkOptions = {
-  /** The number of handlers that run at a time. The default is 1. */
+  /** The maximum number of handlers that run concurrently. The default is 1. */
   concurrency?: number;
-  /** The length of leases, in place of the queue's. */
+  /** The lease duration. Overrides the queue's setting. */
   lease_ms?: number;
 };
 
@@ -37,7 +37,7 @@ export class Tidegate {
   /** The readers and the workers. */
   private readonly open = new Set<{ close(): Promise<void> }>();
 
-  /** `servers` are addresses, in a list or with commas. Each is the part of a URL before `/v1`. */
+  /** `servers` is an array or a comma-separated string of base URLs (the part before `/v1`). */
   constructor(servers: string | string[] = 'http://127.0.0.1:8080', options: Options = {}) {
     this.settings = settle(servers, { backoff: { minMs: 20, maxMs: 2_000 }, ...options });
     this.api = apiOf(this.settings);
@@ -45,20 +45,20 @@ export class Tidegate {
   }
 
   /**
-   * Adds a record to its batch, which is written once and in order. Bytes are stored as they are, a string as text,
-   * `null` as a tombstone, and anything else as JSON. If the record fails, awaiting the result throws its error, or
-   * else the next `produce`, `flush` or `close`.
+   * Buffers a record to be sent in a batch. Records are written in order and without duplicates. Bytes are stored
+   * unchanged, a string as text, `null` as a tombstone, and anything else as JSON. If the record cannot be written,
+   * awaiting the result throws the error. If you do not await it, the next `produce`, `flush` or `close` throws it.
    */
   produce(topic: string, value: unknown, options?: RecordOptions): Delivery {
     return this.producer.add(topic, encode(this.settings, value, options));
   }
 
-  /** Waits until the records so far are written. */
+  /** Waits until all records produced so far have been written. */
   flush(): Promise<void> {
     return this.producer.flush();
   }
 
-  /** Reads as a member of a group. A record is committed after the loop has asked for the next one. */
+  /** Reads records in a consumer group. A record is committed only after the loop requests the next one. */
   async *consume<Value = any>(topics: string | string[], options: GroupOptions): AsyncGenerator<TopicRecord<Value>, void> {
     for await (const batch of this.batches<Value>(topics, options)) {
       for (const record of batch.records) {
@@ -70,12 +70,12 @@ export class Tidegate {
     }
   }
 
-  /** As `consume`, with the records of one poll at a time. */
+  /** Like `consume`, but yields the records of each poll as one batch. */
   batches<Value = any>(topics: string | string[], options: GroupOptions): AsyncGenerator<Batch<Value>, void> {
     return this.read(new GroupMember(this.settings, this.api, this.producer, [topics].flat(), options), options.signal);
   }
 
-  /** Reads all partitions without a group, and then waits for new records. */
+  /** Streams all partitions of a topic without a consumer group, and keeps waiting for new records. */
   async *follow<Value = any>(topic: string, options: FollowOptions = {}): AsyncGenerator<TopicRecord<Value>, void> {
     for await (const records of this.read(new Follower(this.settings, topic, options), options.signal)) {
       for (const record of records) {
@@ -85,7 +85,10 @@ export class Tidegate {
     }
   }
 
-  /** Runs a handler for each job of a queue. Await `done` of the result, or its error is an unhandled rejection. */
+  /**
+   * Runs a handler for each job in a queue. Await the worker's `done` promise; otherwise a worker failure becomes an
+   * unhandled rejection.
+   */
   work<Value = any>(queue: string, handler: Handler<Job<Value>>, options: WorkOptions = {}): Worker<Job<Value>> {
     const { concurrency = 1, lease_ms } = options;
     const worker: Worker<Job> = new Worker(this.queue(queue, lease_ms), handler, concurrency, () => this.open.delete(worker));
@@ -93,9 +96,12 @@ export class Tidegate {
     return worker;
   }
 
-  /** Commits what `fill` adds to the transaction, unless it throws. Returns its result. */
+  /** Atomically commits everything that `fill` adds, unless `fill` throws. Returns the result of `fill`. */
   transaction<T>(fill: Fill<T>): Promise<T>;
-  /** Also commits a batch of a group. If the transaction fails, try another one, or the group gets the batch again. */
+  /**
+   * Also commits the offsets of a consumer group's batch. If the transaction fails, you can retry with a new one;
+   * otherwise the batch is redelivered to the group.
+   */
   transaction<T>(batch: Batch, fill: Fill<T>): Promise<T>;
   transaction<T>(first: Batch | Fill<T>, fill = first as Fill<T>): Promise<T> {
     const batch = typeof first === 'function' ? undefined : first;
@@ -106,7 +112,7 @@ export class Tidegate {
     });
   }
 
-  /** Leaves the groups, lets the running handlers finish, and waits until all records are written. */
+  /** Leaves all consumer groups, lets running handlers finish, and waits until all buffered records are written. */
   async close(): Promise<void> {
     try {
       await Promise.all([...this.open].map((it) => it.close()));
@@ -134,7 +140,7 @@ export class Tidegate {
     let isKnown = false;
     return {
       async receive(max_records, key, signal) {
-        // A wrong address or name is an error at the start. Later, the worker waits for the cluster.
+        // Fail at startup on a wrong address or queue name. After that, the worker retries through outages.
         isKnown ||= Boolean(await api.getQueue({ path, signal }));
         const body = { max_records, lease_ms, max_wait_ms: RECEIVE_MS, worker: settings.name };
         const request = { path, body, headers: { 'Idempotency-Key': key }, signal, parse: parsing(settings) };
@@ -147,17 +153,17 @@ export class Tidegate {
         return { records, lease_ms: received.lease_ms };
       },
 
-      async settle(body, signal, answerMs) {
+      async settle(body, signal, responseTimeoutMs) {
         try {
-          return (await api.settleRecords({ path, body, signal, answerMs })).results[0]?.outcome;
+          return (await api.settleRecords({ path, body, signal, responseTimeoutMs })).results[0]?.outcome;
         } catch (error) {
-          // An outage must not keep the worker from ending. The job comes again.
+          // An outage must not keep the worker from stopping. The job will be redelivered.
           if (!isRetryable(error)) throw error;
           report(settings, error);
         }
       },
 
-      // The results of a job are written before it is acknowledged.
+      // A job's output must be written before the job is acknowledged.
       watch: () => producer.watch(),
     };
   }

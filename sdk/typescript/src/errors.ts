@@ -1,14 +1,14 @@
-// The errors of the client.
+// The error types that the client throws.
 
 import type { Problem } from './types.js';
 
 /**
- * A call has failed. `code` is that of the node's problem, or one of the client's own: `unreachable`, `timeout`,
- * `bad-answer`, `token-failed`, `closed`, `queue-full`, `frame-too-large` and `socket-closed`.
+ * A request failed. `code` is the error code that the node returned, or one of the client's own: `unreachable`,
+ * `timeout`, `unexpected-response`, `token-failed`, `closed`, `queue-full`, `frame-too-large` and `socket-closed`.
  */
 export class TidegateError extends Error {
   override name = 'TidegateError';
-  /** Whether a request over HTTP may have been carried out all the same. */
+  /** Whether the HTTP request may have taken effect despite the error. */
   mayHaveEffect = false;
 
   constructor(readonly code: string, readonly detail: string, readonly retryable = false, options?: ErrorOptions) {
@@ -16,7 +16,7 @@ export class TidegateError extends Error {
   }
 }
 
-/** The node has refused a request, or has ended a subscription. */
+/** The node rejected a request or ended a subscription. `problem` holds the node's error response. */
 export class ProblemError extends TidegateError {
   override name = 'ProblemError';
 
@@ -27,12 +27,12 @@ export class ProblemError extends TidegateError {
 }
 
 /**
- * After 4403, 4409 and 4410 only the subscription has ended, by its `error` frame. Another request can open a new
- * socket.
+ * Close codes after which the client does not reconnect. 4403, 4409 and 4410 are not listed because they end only a
+ * subscription, through its `error` frame, and a later request can open a new socket.
  */
 const FINAL_CLOSE_CODES = [1002, 1007, 1009, 4400];
 
-/** The socket has ended. If the node has sent a problem for the socket, that is the `cause`. */
+/** The WebSocket was closed. If the node sent an error for the socket, that error is the `cause`. */
 export class SocketError extends TidegateError {
   override name = 'SocketError';
 

@@ -1,4 +1,4 @@
-// Follows a topic over one stream, and opens another at its cursor when that breaks.
+// Reads a topic over a streaming HTTP response, and reconnects from the last cursor if the stream breaks.
 
 import { hasCode, isRetryable, ProblemError, TidegateError } from './errors.js';
 import type { NodeFrame } from './live/frames.js';
@@ -11,17 +11,17 @@ import { send, unreachable } from './transport.js';
 const STREAM: Operation = ['GET', '/v1/topics/{topic}/stream', 'always'];
 
 export type FollowOptions = {
-  /** Where to begin. `state` is the latest record of each key. The default is `latest`. */
+  /** Where to start reading. `state` starts with the latest record of each key. The default is `latest`. */
   start?: 'earliest' | 'latest' | 'state';
-  /** In place of `start`: the `cursor` of a record, after which to go on. */
+  /** Resume after the record that had this `cursor`. Overrides `start`. */
   cursor?: string;
-  /** A CEL expression that is true for the wanted records. */
+  /** A CEL expression. Only records for which it is true are returned. */
   filter?: string;
-  /** The loop ends when it has caught up, and then has had no record for this time. */
+  /** End the loop once it has caught up and then received no record for this long. */
   idleTimeoutMs?: number;
-  /** The loop ends when it aborts. */
+  /** Abort this signal to end the loop. */
   signal?: AbortSignal;
-  /** It is told of missing records. The default is `console.warn`. */
+  /** Called when records are missing, for example because of retention. The default is `console.warn`. */
   onGap?: (gap: MissingRecords) => void;
 };
 
@@ -30,7 +30,7 @@ export class Follower {
   private cursor?: string;
   private hasBegun = false;
   private failures = 0;
-  /** It is infinite until a stream has caught up. */
+  /** The deadline of the idle timeout. Infinite until the stream has caught up. */
   private idleUntil = Infinity;
   private reader?: ReadableStreamDefaultReader<string>;
   private lines: string[] = [];
@@ -44,7 +44,7 @@ export class Follower {
     this.stop.abort();
   }
 
-  /** Returns `undefined` when the idle time is over, or after an interruption. */
+  /** Returns the next records, or `undefined` after the idle timeout or an interruption. */
   async next(): Promise<TopicRecord[] | undefined> {
     const { settings } = this;
     const { signal } = this.stop;
@@ -57,7 +57,7 @@ export class Follower {
         if (records.length > 0) return records;
       } catch (error) {
         if (signal.aborted) return;
-        // The next stream asks for a new token.
+        // After `unauthenticated`, reopening the stream fetches a new token.
         if (!this.reader || !(isRetryable(error) || hasCode(error, 'unauthenticated'))) throw error;
         report(settings, error);
         this.endStream();
@@ -92,12 +92,14 @@ export class Follower {
     const request = () => send(settings, STREAM, { path: { topic }, query, signal });
 
     const { body, headers } = (await (this.hasBegun ? retry(settings, signal, request) : request())) as Response;
-    if (!body || !headers.get('content-type')?.endsWith('ndjson')) throw new TidegateError('bad-answer', 'the answer is no stream');
+    if (!body || !headers.get('content-type')?.endsWith('ndjson')) {
+      throw new TidegateError('unexpected-response', 'the response is not a record stream; check the address and proxy');
+    }
     this.hasBegun = true;
     return body.pipeThrough(new TextDecoderStream()).getReader();
   }
 
-  /** The next line of the stream; `undefined` when the idle time is over. */
+  /** Returns the next line of the stream, or `undefined` after the idle timeout. */
   private async line(): Promise<string | undefined> {
     const { servers, silenceMs } = this.settings;
     const reader = (this.reader ??= await this.open());

@@ -1,4 +1,4 @@
-// A member of a consumer group. Each poll commits the batch before it; heartbeats keep the member meanwhile.
+// A consumer group member. Each poll commits the previous batch; heartbeats keep the session alive in between.
 
 import type { Api } from './api.js';
 import { hasCode, type TidegateError } from './errors.js';
@@ -9,43 +9,43 @@ import { randomId, report, retry, sleep } from './retry.js';
 import type { JoinGroup, PollResponse } from './types.js';
 
 const POLL_MS = 20_000;
-/** The time for leaving. After it the group waits for the session timeout. */
+/** The timeout for leaving the group. If leaving fails, the group removes the member after its session timeout. */
 const LEAVE_MS = 10_000;
 const RECORDS_MAX = 5_000;
-/** A batch grows while the program handles it faster than this, and shrinks otherwise. */
+/** The batch size grows while the application processes each batch within this time, and shrinks otherwise. */
 const BATCH_MS = 1_000;
 const LOST_CODES = ['unknown-member', 'fenced-member-epoch'];
 
 export type GroupOptions = Pick<JoinGroup, 'session_timeout_ms' | 'max_poll_interval_ms'> & {
   group: string;
-  /** Where a new group begins. The default is `earliest`. */
+  /** Where to start reading if the group has no committed offset. The default is `earliest`. */
   start?: 'earliest' | 'latest';
-  /** A CEL expression. The group passes the records for which it is not true. */
+  /** A CEL expression. The group skips the records that do not match it and commits past them. */
   filter?: string;
   max_records?: number;
-  /** The loop ends after this time without a record. */
+  /** End the loop after this long without a record. */
   idleTimeoutMs?: number;
-  /** The loop ends when it aborts. */
+  /** Abort this signal to end the loop. */
   signal?: AbortSignal;
-  /** It is told of missing records. The default is `console.warn`. */
+  /** Called when records are missing, for example because of retention. The default is `console.warn`. */
   onGap?: (gap: MissingRecords) => void;
 };
 
-/** The records of one poll. A transaction can commit them together with their results. */
+/** The records of one poll. Pass it to `transaction` to commit its offsets atomically with your output. */
 export type Batch<Value = any> = {
   records: TopicRecord<Value>[];
   progress: { id: string; member_id: string; from_cursor: string; cursor: string };
-  /** The program is done with so many records. */
+  /** How many of the records the application has processed. */
   handled: number;
-  /** Other members may have its partitions now, so it is not committed. */
+  /** The partitions may have been reassigned to other members, so the batch must not be committed. */
   isLost: boolean;
-  /** A transaction has begun with it and has not committed. No poll may commit it without its results. */
+  /** A transaction for this batch has started but not committed, so a poll must not commit the batch's offsets. */
   lacksResults?: boolean;
-  /** The member is leaving, so the rest of it is for another one. */
+  /** The member is leaving the group, so the remaining records are left to another member. */
   isClosed?: boolean;
 };
 
-/** A batch that the program has. */
+/** The batch that the application is processing. */
 type Held = { batch: Batch; since: number; heartbeats: AbortController; confirm: () => Promise<void> };
 
 export class GroupMember {
@@ -68,12 +68,12 @@ export class GroupMember {
     private readonly options: GroupOptions,
   ) {}
 
-  /** Ends a poll that waits. The records that the program has stay with it. */
+  /** Cancels a pending poll. Records that the application has already received are not affected. */
   interrupt(): void {
     this.stop.abort();
   }
 
-  /** Commits the last batch. Returns `undefined` when the idle time is over, or after an interruption. */
+  /** Commits the previous batch and returns the next one, or `undefined` on idle timeout or interruption. */
   async next(): Promise<Batch | undefined> {
     const { signal } = this.stop;
     if (this.held && !this.closing) await this.finish(this.held);
@@ -84,7 +84,7 @@ export class GroupMember {
     }
   }
 
-  /** Commits the records that were handled, and leaves. A failure to do so goes only to `onRetry`. */
+  /** Commits the processed records and leaves the group. If either request fails, only `onRetry` is notified. */
   close(): Promise<void> {
     this.interrupt();
     return (this.closing ??= this.commitAndLeave());
@@ -120,7 +120,7 @@ export class GroupMember {
     // The wait for acknowledgements does not count, because a smaller batch would not shorten it.
     this.records = Date.now() - since < BATCH_MS ? Math.min(RECORDS_MAX, 4 * this.records) : Math.ceil(this.records / 2);
 
-    // The results of a record are written before the record is committed.
+    // Records produced while processing the batch must be written before its offsets are committed.
     await confirm().catch((error) => {
       batch.isLost = true;
       throw error;
@@ -148,7 +148,7 @@ export class GroupMember {
   private async join(): Promise<string> {
     const { api, topics } = this;
     const { signal } = this.stop;
-    // A group would wait for a missing topic, whose name is probably wrong.
+    // Fail early on a missing topic. Its name is probably misspelled, and the group would wait for it.
     if (!this.hasJoined) await Promise.all(topics.map((topic) => api.getTopic({ path: { topic }, signal })));
 
     const { group, start = 'earliest', session_timeout_ms, max_poll_interval_ms } = this.options;
@@ -172,9 +172,9 @@ export class GroupMember {
       try {
         await sleep(this.heartbeatMs, signal);
         if (batch.handled !== progress.handled) progress = { handled: batch.handled, at: Date.now() };
-        // The program is stuck, so others get its partitions.
+        // The application is stuck. Stop the heartbeats so that its partitions are reassigned.
         if (Date.now() - progress.at >= this.stuckMs) return void (batch.isLost = true);
-        await this.api.heartbeat({ path: { group, member }, body: { cursor }, signal, answerMs: this.heartbeatMs });
+        await this.api.heartbeat({ path: { group, member }, body: { cursor }, signal, responseTimeoutMs: this.heartbeatMs });
       } catch (error) {
         if (!signal.aborted) report(this.settings, error as TidegateError);
         if (hasCode(error, ...LOST_CODES)) return void (batch.isLost = true);

@@ -1,4 +1,4 @@
-// The client of Tidegate for Node and browsers. `Tidegate` uses HTTP; `LiveClient` has everything on one WebSocket.
+// The Tidegate client for Node and browsers. `Tidegate` uses HTTP, and `LiveClient` uses a single WebSocket.
 
 export type { Api } from './api.js';
 export { Tidegate, type WorkOptions } from './client.js';

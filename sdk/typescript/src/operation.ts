@@ -1,6 +1,6 @@
 // The types that both the generated API and the transport use to describe a request.
 
-/** `key`: repeated with an Idempotency-Key. `always`: repeated as it is. `never`: only if it has had no effect. */
+/** `key`: retried with an Idempotency-Key. `always`: retried unchanged. `never`: retried only if it had no effect. */
 type Retry = 'key' | 'always' | 'never';
 /** `returnsJson` is `undefined` for a stream, whose response is returned unread. */
 export type Operation = [method: string, path: string, retry: Retry, returnsJson?: boolean, bodyType?: string];
@@ -8,8 +8,8 @@ export type Operation = [method: string, path: string, retry: Retry, returnsJson
 export type CallOptions = {
   signal?: AbortSignal;
   headers?: Record<string, string | number | undefined>;
-  /** Reads the JSON of the answer, in place of `JSON.parse`. */
+  /** Parses the response body. The default is `JSON.parse`. */
   parse?: (text: string) => unknown;
-  /** The call goes on to the next server if one has not answered in this time. The default is 35 seconds. */
-  answerMs?: number;
+  /** How long to wait for a response before failing over to the next server. The default is 35 seconds. */
+  responseTimeoutMs?: number;
 };

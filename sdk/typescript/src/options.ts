@@ -1,4 +1,4 @@
-// The options of a client, and their defaults.
+// The client's options and their defaults.
 
 import type { TidegateError } from './errors.js';
 import { Tokens, type TokenSource } from './token.js';
@@ -18,30 +18,39 @@ export interface Options {
   token?: TokenSource;
   WebSocket?: new (url: string, protocol: string) => Socket;
   fetch?: (url: string, init: RequestInit & { headers: Record<string, string> }) => Promise<Response>;
-  /** The name of the program, for the node's log. */
+  /** The application's name, which appears in the node's log. */
   name?: string;
-  /** The largest message from the node: 32,768 (the default) to 4 MiB. Larger records are omitted. */
+  /**
+   * The maximum size of a WebSocket message from the node, from 32,768 bytes (the default) to 4 MiB. The content of
+   * larger records is omitted from the message.
+   */
   maxMessageBytes?: number;
   /** Whether omitted records are fetched over HTTP. The default is `true`. */
   fetchOmitted?: boolean;
-  /** Parses a text that contains records. Only their values are taken from the result, so offsets stay numbers. */
+  /** A custom JSON parser for responses with records. Only record values are taken from it, so offsets stay numbers. */
   parse?: (text: string) => unknown;
-  /** Writes records, and the parts of a transaction, as JSON. */
+  /** A custom JSON serializer for records and transaction parts. */
   stringify?: (records: unknown) => string | undefined;
-  /** The first and the longest wait before a retry, in ms. The defaults are 100 and 10,000. */
+  /**
+   * The initial and the maximum delay before a retry, in ms. The defaults are 100 and 10,000 for `LiveClient`, and 20
+   * and 2,000 for `Tidegate`.
+   */
   backoff?: { minMs: number; maxMs: number };
-  /** A socket is replaced if the node is silent for this time in spite of a ping, in ms. The default is 30,000. */
+  /** The client reconnects if the node sends nothing for this many ms, even after a ping. The default is 30,000. */
   silenceMs?: number;
-  /** The time for which a call is repeated, in ms. The default is 120,000. It must be below `idempotency.window.ms`. */
+  /**
+   * How long a request is retried, in ms. The default is 120,000. It must be below `idempotency.window.ms`, or a late
+   * retry can create duplicates.
+   */
   timeoutMs?: number;
-  /** With `false`, the calls of `api` are sent once. */
+  /** Set to `false` to send `api` requests without retries. */
   retries?: boolean;
   /**
-   * The most calls of the socket's `produce` without an answer, and the size of all unwritten records. The defaults are
-   * 1,024 and 32 MiB.
+   * Limits on pending writes: the number of `LiveClient.produce` requests that await a response, and the total size of
+   * unwritten records. The defaults are 1,024 and 32 MiB. Beyond a limit, `produce` fails with `queue-full`.
    */
   produceQueue?: { requests: number; bytes: number };
-  /** Gets each error from which the client recovers by itself. */
+  /** Called with each error that the client recovers from automatically. */
   onRetry?: (error: TidegateError) => void;
 }
 
@@ -57,17 +66,17 @@ export class Servers {
     this.all = (typeof servers === 'string' ? servers.split(',') : servers).map((address) => {
       const isBare = /^[^/]+:\d+(\/|$)/.test(address.trim());
       const { origin, pathname, username } = new URL(isBare ? `http://${address.trim()}` : address, page);
-      if (username || !/^(http|ws)s?:/.test(origin)) throw new TypeError('a server is an address without a password, such as http://127.0.0.1:8080');
+      if (username || !/^(http|ws)s?:/.test(origin)) throw new TypeError('each server must be an address without a password, such as http://127.0.0.1:8080');
       return origin.replace(/^ws/, 'http') + pathname.replace(/\/+$/, '');
     });
-    if (this.all.length === 0) throw new TypeError('a client needs a server');
+    if (this.all.length === 0) throw new TypeError('at least one server address is required');
   }
 
   get current(): string {
     return this.all[this.place]!;
   }
 
-  /** Goes on with the next server, unless another call has done so already. */
+  /** Fails over to the next server, unless another request has already done so. */
   skip(failed: string): void {
     if (failed === this.current) this.place = (this.place + 1) % this.all.length;
   }
@@ -79,7 +88,7 @@ export function settle(servers: string | string[], options: Options) {
     ...options,
     servers: new Servers(servers),
     tokens: new Tokens(options.token, silenceMs),
-    /** The highest version of the metadata that an answer has had, and until when it is sent on. */
+    /** The highest metadata version seen in a response, and the time until which requests carry it. */
     metadata: { version: 0, until: 0 },
     fetchOmitted: options.fetchOmitted ?? true,
     stringify: options.stringify ?? JSON.stringify,

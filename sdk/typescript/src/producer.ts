@@ -1,15 +1,15 @@
-// Collects records in batches, and writes each batch once.
+// Collects records into batches, and writes the batches without duplicates.
 //
-// Each topic has one request under way, which keeps the order. Records that come meanwhile form the next batch.
+// To preserve order, each topic has at most one request in flight. Records added in the meantime form the next batch.
 
 import type { Api } from './api.js';
 import { hasCode, isRetryable, TidegateError } from './errors.js';
 import type { ProduceResult } from './types.js';
 
-/** A topic takes batches of 1 MiB by default. */
+/** Topics accept batches of up to 1 MiB by default. */
 const BATCH_CHARACTERS = 900_000;
 const BATCH_RECORDS = 5_000;
-/** One record, or the size of a batch, can cause these. The other records are then sent without it. */
+/** Errors that one bad record or an oversized batch can cause. The batch is then split, so that the rest succeeds. */
 const CODES_OF_RECORDS = [
   'body-too-large',
   'malformed-body',
@@ -22,7 +22,7 @@ const CODES_OF_RECORDS = [
 
 type Outcome = ProduceResult | Error;
 
-/** A batch without an answer. */
+/** A batch that has not received a response yet. */
 class Pending {
   records: string[] = [];
   size = 0;
@@ -38,7 +38,7 @@ class Pending {
   }
 }
 
-/** The outcome of one record. Await it to get the partition and the offset, or the error. */
+/** The pending result of producing one record. Await it to get the partition and the offset, or the error. */
 export class Delivery implements PromiseLike<ProduceResult> {
   constructor(private readonly batch: Pending, private readonly index: number) {}
 
@@ -65,19 +65,19 @@ export class Producer {
   private readonly waiting = new Map<string, Pending[]>();
   private readonly pending = new Set<Pending>();
   private size = 0;
-  /** The batches with errors that no call may have thrown yet. */
+  /** Failed batches whose errors may not have been thrown to the application yet. */
   private readonly failed: Pending[] = [];
-  /** The last of their errors that was thrown. The owner of its record may not know of it. */
+  /** The last error thrown from `failed`. The code that produced the record may not have seen it. */
   private lastThrown?: { error: Error };
   private isClosed = false;
 
   constructor(private readonly api: Api, private readonly sizeMax: number) {}
 
-  /** Throws the error of an earlier record instead, if nobody has seen it. */
+  /** Buffers a record. If an earlier record failed and its error was never thrown, throws that instead. */
   add(topic: string, record: string): Delivery {
     this.throwUnseen();
     if (this.isClosed) throw new TidegateError('closed', 'the client is closed');
-    if (this.size >= this.sizeMax) throw new TidegateError('queue-full', 'await flush() before further records', true);
+    if (this.size >= this.sizeMax) throw new TidegateError('queue-full', 'the buffer is full; await flush() before producing more', true);
 
     let waiting = this.waiting.get(topic);
     if (!waiting) {
@@ -100,7 +100,7 @@ export class Producer {
     this.throwUnseen();
   }
 
-  /** Returns a `flush` that also throws an error that any other call has thrown from now on. */
+  /** Returns a variant of `flush` that also rethrows any error that another call throws from now on. */
   watch(): () => Promise<void> {
     const before = this.lastThrown;
     return async () => {
@@ -126,7 +126,7 @@ export class Producer {
     let outage: Error | undefined;
     for (let batch; (batch = this.waiting.get(topic)?.shift()); ) {
       const outcomes: Outcome[] = outage ? batch.records.map(() => outage!) : await this.send(topic, batch.records);
-      // Each further batch would wait as long, and would leave a gap in the order if it were written.
+      // Fail the remaining batches too. Each would wait just as long, and writing one would break the order.
       const last = outcomes.at(-1);
       if (isRetryable(last)) outage = last;
 
@@ -134,7 +134,7 @@ export class Producer {
       const unseen = batch.unseen();
       if (unseen) {
         this.failed.push(batch);
-        // The program may make no further call.
+        // Log the error too, because the application may never make another call that would throw it.
         console.error(`tidegate: records for ${topic} have failed: ${unseen.message}`);
       }
       this.size -= batch.size;
@@ -149,9 +149,9 @@ export class Producer {
     try {
       const { results } = await this.api.produceRecords({ path: { topic }, body: `{"records":[${records.join(',')}]}` });
       if (results?.length === records.length) return results;
-      throw Object.assign(new TidegateError('bad-answer', 'the answer lacks results'), { mayHaveEffect: true });
+      throw Object.assign(new TidegateError('unexpected-response', 'the response lacks a result for some records'), { mayHaveEffect: true });
     } catch (error) {
-      // The halves have new keys, so no attempt may have written them.
+      // The halves get new idempotency keys, so split only if no attempt can have written the records.
       const canSplit = records.length > 1 && hasCode(error, ...CODES_OF_RECORDS) && !error.mayHaveEffect;
       if (!canSplit) return records.map(() => error as Error);
     }

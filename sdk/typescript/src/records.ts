@@ -1,4 +1,4 @@
-// Records as programs have them, and their JSON.
+// The record types that applications use, and their conversion to and from the API's JSON.
 
 import { OPERATIONS } from './api.js';
 import { hasCode } from './errors.js';
@@ -9,13 +9,13 @@ import type { FetchedRecord, FetchResponse, ProduceRecord } from './types.js';
 
 type Content = string | Uint8Array;
 
-/** What a new record can have besides its value. The last four are for queues. */
+/** Optional fields of a new record. `delay_ms`, `deliver_at`, `ttl_ms` and `priority` apply only to queues. */
 export type RecordOptions = {
   key?: Content;
   headers?: Record<string, Content | null>;
 } & Pick<ProduceRecord, 'partition' | 'timestamp' | 'delay_ms' | 'deliver_at' | 'ttl_ms' | 'priority'>;
 
-/** A record that was read. */
+/** A record read from a topic. */
 export type TopicRecord<Value = any> = {
   topic: string;
   partition: number;
@@ -23,20 +23,20 @@ export type TopicRecord<Value = any> = {
   /** In ms since 1970-01-01 UTC. */
   timestamp: number;
   key: Content | undefined;
-  /** Parsed JSON, a string for a text, bytes for anything else, and `null` for a tombstone. */
+  /** The parsed value for JSON, a string for text, `null` for a tombstone, and bytes otherwise. */
   value: Value;
-  /** Of a repeated header, the last one. */
+  /** If a header name occurs more than once, this holds the last value. */
   headers: Record<string, Content | null>;
-  /** The record as the node has sent it. */
+  /** The record as the node sent it. */
   json: FetchedRecord;
-  /** Only from `follow`, for the last record of each group that has arrived together. */
+  /** A position to resume from. Set only by `follow`, on the last record of each batch that it receives. */
   cursor?: string;
 };
 
-/** A record under the lease of a queue. `id` is the same in each of its deliveries. */
+/** A record that a queue has leased to this worker. `id` stays the same when the job is redelivered. */
 export type Job<Value = any> = TopicRecord<Value> & { queue: string; id: string; delivery: number; receipt: string };
 
-/** A reader goes on at another offset, for example because retention has deleted records. */
+/** A jump in a reader's offset, for example because retention deleted records before they were read. */
 export type MissingRecords = { topic: string; partition: number; from_offset: number; to_offset: number; reason: string };
 
 export const warnOfGap = (gap: MissingRecords) => console.warn('tidegate: records are missing', gap);
@@ -54,19 +54,19 @@ function fromBase64(base64: string): Uint8Array {
   return bytes;
 }
 
-/** An `ArrayBuffer`, a `Blob`, a `Map` and a `Promise` have a tag, and JSON would have `{}` for them. */
+/** Rejects objects with a `toStringTag`, such as `ArrayBuffer`, `Blob` or `Map`, which would serialize as `{}`. */
 function isJson(value: any): boolean {
   if (typeof value !== 'object') return Number.isFinite(value) || ['boolean', 'bigint'].includes(typeof value);
   return !value[Symbol.toStringTag] || 'toJSON' in value;
 }
 
-/** Throws a `TypeError` if the value is no JSON. */
+/** Encodes a record. Throws a `TypeError` if the value cannot be serialized as JSON. */
 export function encode({ stringify }: Settings, value: unknown, options?: RecordOptions): string {
   const { key, headers, ...rest } = options ?? {};
   const record: ProduceRecord = rest;
   if (key instanceof Uint8Array) record.key_base64 = toBase64(key);
   else if (typeof key === 'string') record.key = key;
-  else if (key != null) throw new TypeError('a key is a string or bytes');
+  else if (key != null) throw new TypeError('the key must be a string or a Uint8Array');
 
   if (headers) {
     record.headers = Object.entries(headers).map(([name, given]) =>
@@ -78,7 +78,7 @@ export function encode({ stringify }: Settings, value: unknown, options?: Record
   else if (value instanceof Uint8Array) record.base64 = toBase64(value);
   else if (value === null) record.tombstone = true;
   else if (isJson(value)) record.value = value;
-  else throw new TypeError('the value is no JSON; bytes are a Uint8Array, and null is a tombstone');
+  else throw new TypeError('the value cannot be serialized as JSON; use a Uint8Array for bytes, or null for a tombstone');
   return stringify(record) ?? '';
 }
 
@@ -110,7 +110,7 @@ export function parsing(settings: Settings): (text: string) => any {
   };
 }
 
-/** Gets a record that is too large for a stream; `undefined` if it was deleted. */
+/** Fetches a record that was too large for a stream. Returns `undefined` if it has been deleted. */
 export async function fetchOne(
   settings: Settings,
   path: { topic: string; partition: number },

@@ -1,16 +1,14 @@
-// Waiting and retrying.
+// Helpers for retries: backoff, abortable waits, and random ids.
 
 import { isRetryable, type TidegateError, ProblemError, SocketError } from './errors.js';
 import type { Settings } from './options.js';
 
-/**
- * The wait after some failures, in ms. Half of it is random, so that the clients of a node do not all return at once.
- */
+/** The exponential backoff in ms. Half of it is random, so that a node's clients do not all retry at once. */
 export function backoffMs({ backoff }: Settings, failures: number): number {
   return (Math.min(backoff.maxMs, backoff.minMs * 2 ** failures) * (1 + Math.random())) / 2;
 }
 
-/** The wait after an error. A quota says how long. */
+/** The delay before a retry: the backoff, plus the wait that a `quota-exceeded` error asks for. */
 export function pauseMs(settings: Settings, error: TidegateError, failures: number): number {
   const quotaMs = error instanceof ProblemError && error.code === 'quota-exceeded' ? Number(error.problem.retry_after_ms) || 0 : 0;
   return Math.min(quotaMs, settings.timeoutMs) + backoffMs(settings, failures);

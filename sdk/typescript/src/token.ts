@@ -1,4 +1,5 @@
-// The bearer token of a client. The program's function is called only if there is no token, or if the present one ends.
+// Caches the client's bearer token. The application's token function is called only if there is no token yet, or if the
+// current one expires or is rejected.
 
 import { TidegateError } from './errors.js';
 
@@ -17,7 +18,7 @@ export class Tokens {
     return typeof this.source === 'function';
   }
 
-  /** Replaces the present token by one from the program's function. Fails with the retryable `token-failed`. */
+  /** Gets a new token from the application's function. Rejects with `token-failed`, which is retryable. */
   renew(): Promise<string | undefined> {
     return (this.renewing ??= this.ask().finally(() => (this.renewing = undefined)));
   }
@@ -27,18 +28,18 @@ export class Tokens {
     if (typeof source !== 'function') return source;
     let timer: ReturnType<typeof setTimeout> | undefined;
     try {
-      const late = new Promise<never>((_, reject) => (timer = setTimeout(reject, timeoutMs, 'it has not answered in time')));
+      const late = new Promise<never>((_, reject) => (timer = setTimeout(reject, timeoutMs, 'it timed out')));
       const token = await Promise.race([source(), late]);
-      if (typeof token !== 'string' || !/^[!-~]+$/.test(token)) throw new TypeError('its result is not a token');
+      if (typeof token !== 'string' || !/^[!-~]+$/.test(token)) throw new TypeError('it did not return a valid token');
       return (this.present = token);
     } catch (cause) {
-      throw new TidegateError('token-failed', `the function \`token\` has failed: ${cause}`, true, { cause });
+      throw new TidegateError('token-failed', `the \`token\` function failed: ${cause}`, true, { cause });
     } finally {
       clearTimeout(timer);
     }
   }
 
-  /** The node has refused this token. */
+  /** Discards a token that the node has rejected. */
   forget(token?: string): void {
     if (this.canRenew && token === this.present) this.present = undefined;
   }

@@ -1,4 +1,4 @@
-// A transaction. It is collected in memory, and committed by one request.
+// Transactions that are built in memory and committed with a single request.
 
 import type { Api } from './api.js';
 import { TidegateError } from './errors.js';
@@ -9,14 +9,14 @@ import { encode, type Job, type RecordOptions } from './records.js';
 /** Only a part with a condition has a partition. */
 type Part = { topic: string; partition?: number; expected_offset?: number; records: string[] };
 
-/** Records, and the input that has led to them. All is committed, or nothing. */
+/** Output records and the input that they were derived from, committed atomically. */
 export class Transaction {
   private readonly parts: Part[] = [];
   private readonly jobs: Job[] = [];
 
   private constructor(private readonly settings: Settings, private readonly batch?: Batch) {}
 
-  /** Commits what `fill` adds, unless that throws. */
+  /** Commits everything that `fill` adds, unless `fill` throws. */
   static async run<T>(settings: Settings, api: Api, batch: Batch | undefined, fill: (transaction: Transaction) => Promise<T>): Promise<T> {
     const transaction = new Transaction(settings, batch);
     if (batch) batch.lacksResults = true;
@@ -27,14 +27,14 @@ export class Transaction {
   }
 
   /**
-   * Lets the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`. Call it before
-   * you produce the records with that `partition`.
+   * Makes the transaction fail with `offset-mismatch` if the partition has a record at or after `offset`. Call this
+   * before you produce records to that `partition`.
    */
   expect(topic: string, partition: number, offset: number): void {
     this.parts.unshift({ topic, partition, expected_offset: offset, records: [] });
   }
 
-  /** Adds a record, as `Tidegate.produce` does. */
+  /** Adds a record to the transaction. The arguments are the same as for `Tidegate.produce`. */
   produce(topic: string, value: unknown, options?: RecordOptions): void {
     let part = this.parts.find((it) => it.topic === topic && [undefined, options?.partition].includes(it.partition));
     const record = encode(this.settings, value, part?.partition === undefined ? options : { ...options, partition: undefined });
@@ -42,17 +42,17 @@ export class Transaction {
     part.records.push(record);
   }
 
-  /** Acknowledges a job of a queue with the records. */
+  /** Acknowledges a queue job as part of the transaction. */
   ack(job: Job): void {
-    if (this.jobs.some(({ queue }) => queue !== job.queue)) throw new TypeError('the jobs of a transaction belong to one queue');
+    if (this.jobs.some(({ queue }) => queue !== job.queue)) throw new TypeError('all jobs in a transaction must come from the same queue');
     this.jobs.push(job);
   }
 
   private async commit(api: Api): Promise<void> {
     const { batch, jobs } = this;
-    // A later addition then throws.
+    // Freeze the lists, so that adding to a finished transaction throws.
     for (const list of [jobs, this.parts, ...this.parts.map((part) => part.records)]) Object.freeze(list);
-    if (batch?.isLost) throw new TidegateError('unknown-member', 'the batch may belong to another member now');
+    if (batch?.isLost) throw new TidegateError('unknown-member', 'cannot commit the batch: its partitions may have been reassigned');
 
     const parts = this.parts.map(({ records, ...head }) => `${JSON.stringify(head).slice(0, -1)},"records":[${records.join(',')}]}`);
     const fields = [

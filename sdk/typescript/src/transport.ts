@@ -1,4 +1,4 @@
-// Sends calls over HTTP: to one server after the other, with a token, and again while that is safe.
+// Sends HTTP requests: adds the token, fails over between servers, and retries when that is safe.
 
 import { type Api, OPERATIONS } from './api.js';
 import { isRetryable, ProblemError, TidegateError } from './errors.js';
@@ -8,13 +8,16 @@ import { abortable, pauseMs, randomId, report, sleep } from './retry.js';
 
 type Call = CallOptions & { path?: Record<string, string | number>; query?: Record<string, unknown>; body?: unknown };
 
-/** The time that a server has to answer, after the wait that the request asks for. */
+/** How long a server has to respond, in addition to the request's `max_wait_ms`. */
 const ANSWER_MS = 35_000;
-/** If a last attempt has less time than this, its timeout says less than the error before it. */
+/** If the last attempt had less time than this and timed out, the more informative previous error is thrown. */
 const SHORT_ATTEMPT_MS = 1_000;
-/** The address may later belong to a new cluster, which would never reach an old metadata version. */
+/**
+ * How long a metadata version is sent with requests. The time is limited because the address may later belong to a new
+ * cluster, which would never reach the old version.
+ */
 const VERSION_MS = 10_000;
-/** The errors of Node after which nothing was sent. A browser does not tell. */
+/** Node.js error codes which mean that the request was never sent. Browsers do not report this. */
 const UNSENT = ['ECONNREFUSED', 'ENOTFOUND', 'EHOSTUNREACH', 'UND_ERR_CONNECT_TIMEOUT'];
 
 export function apiOf(settings: Settings): Api {
@@ -22,7 +25,7 @@ export function apiOf(settings: Settings): Api {
   return Object.fromEntries(calls);
 }
 
-/** Returns the body of the answer. Throws the last error if no attempt succeeds in time. */
+/** Returns the response body. Throws the last error if no attempt succeeds before the timeout. */
 export async function send(settings: Settings, operation: Operation, call: Call = {}): Promise<unknown> {
   const [method, , retry, , bodyType = 'application/json'] = operation;
   const { body, signal = new AbortController().signal } = call;
@@ -36,7 +39,7 @@ export async function send(settings: Settings, operation: Operation, call: Call 
   const target = targetOf(operation, call);
   const waitMs = Number((body as Call['query'])?.max_wait_ms ?? call.query?.max_wait_ms ?? 0);
 
-  // Timers stand still while a computer sleeps, but the node forgets the key. So this is the wall clock.
+  // Use the wall clock: timers stop while the computer sleeps, but the idempotency key still expires on the node.
   const end = Date.now() + settings.timeoutMs + waitMs;
   let isUnclear = false;
   let earlier: TidegateError | undefined;
@@ -44,7 +47,7 @@ export async function send(settings: Settings, operation: Operation, call: Call 
     signal.throwIfAborted();
     const isShort = end - Date.now() < SHORT_ATTEMPT_MS;
     try {
-      const limitMs = Math.min(end - Date.now(), (call.answerMs ?? ANSWER_MS) + waitMs);
+      const limitMs = Math.min(end - Date.now(), (call.responseTimeoutMs ?? ANSWER_MS) + waitMs);
       return await attempt(settings, operation, { ...call, signal }, target, request, limitMs);
     } catch (error) {
       if (signal.aborted) throw signal.reason;
@@ -83,7 +86,7 @@ async function attempt(
 ): Promise<unknown> {
   const { servers, tokens, metadata, fetch = globalThis.fetch } = settings;
   const stop = new AbortController();
-  const abort = () => stop.abort(new TidegateError('timeout', 'no answer has come in time', true));
+  const abort = () => stop.abort(new TidegateError('timeout', 'the request timed out', true));
   const timer = setTimeout(abort, limitMs);
   call.signal.addEventListener('abort', abort);
 
@@ -127,7 +130,7 @@ export function unreachable(server: string, cause: unknown): TidegateError {
 
 async function read({ metadata }: Settings, [, , , returnsJson]: Operation, call: Call, response: Response): Promise<unknown> {
   const { ok, status, headers } = response;
-  // The next node waits for this version, so it knows what this one has created.
+  // Later requests carry this version, so that any node waits until it knows of this request's metadata changes.
   const version = Number(headers.get('metadata-version'));
   if (version > 0 && (version > metadata.version || Date.now() >= metadata.until)) {
     Object.assign(metadata, { version, until: Date.now() + VERSION_MS });
@@ -148,7 +151,7 @@ async function read({ metadata }: Settings, [, , , returnsJson]: Operation, call
   }
 
   const retryable = status >= 500 || status === 408 || status === 429;
-  const error = new TidegateError('bad-answer', `the answer is ${status} with ${type}; is a proxy in between?`, retryable, { cause });
+  const error = new TidegateError('unexpected-response', `received ${status} with ${type}; check the address and proxy`, retryable, { cause });
   error.mayHaveEffect = status < 400 || status >= 500;
   throw error;
 }

@@ -1,38 +1,46 @@
 // The JSON objects of the API. Generated from openapi.json by sdk/generate.py. Do not edit it: run `make openapi`.
 
-/** A node that has become a member. */
+/** A node that has joined the cluster. */
 export type AcceptedNode = {
   /** The node's id. */
   node_id: number;
 };
 
-/** All accounts at one moment. */
+/** A consistent snapshot of all accounts (users, keys, tokens, ACLs and quotas), for a backup. */
 export type AccountExport = {
-  /** Users, keys, tokens, ACLs and quotas, as opaque texts. They have the hashes of passwords: store them encrypted. */
+  /** Users, keys, tokens, ACLs and quotas, as opaque strings. They contain password hashes, so store them encrypted. */
   entries: Array<string>;
-  /** A new id for these entries. */
+  /** A unique id for this export. */
   export_id: string;
 };
 
-/** Consecutive entries of an export. */
+/** A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive range of them. */
 export type AccountImport = {
-  /** The entries in their order, at most 1 MiB. */
+  /** The exported account entries (users, keys, tokens, ACLs and quotas) in their original order, at most 1 MiB. */
   entries: Array<string>;
-  /** The id of the export. */
+  /** The `export_id` of the account export that is being imported. */
   export_id: string;
-  /** The number of entries before these. */
+  /** The position of this request's first account entry in the export's `entries`, counted from 0. */
   first: number;
-  /** Whether no entry follows. */
+  /** Whether this request carries the last entries of the account export. */
   last: boolean;
 };
 
-/** A rule. An operation is allowed if an ACL allows it and none denies it. */
+/** The result of one acknowledgement. */
+export type AckResult = {
+  /** `ok`: the acknowledgement was applied. All other outcomes change nothing. `finished`: the record was already finished, for example by an earlier `ack`. `lease-over`: the lease has ended and the record will be redelivered. `lease-lost`: another worker has received the record, or it is being dead-lettered. `out-of-order`: an earlier record with the same key is unfinished. `in-transaction`: an open transaction is acknowledging the record. `invalid-receipt`: the receipt is not valid. */
+  outcome: string;
+  /** The receipt from the request, which identifies the delivery that this result is for. */
+  receipt: string;
+};
+
+/** An access control rule. An operation is allowed if an ACL allows it and none denies it. */
 export type Acl = {
   /** The IP address from which the client connects, or `*` (the default) for all. */
   host?: string;
-  /** The name or the prefix. The literal `*` means all. The cluster needs none. */
+  /** The resource name or prefix. The literal `*` matches all names. Not required for the cluster. */
   name?: string;
-  /** The operation. Allowing any also allows `describe`. Groups have `read`, `delete` and `describe`; the cluster has `alter`, `describe` and the two for configs; transactional ids have `write` and `describe`. */
+  /** The operation. Allowing any operation also allows `describe`. Groups support `read`, `delete` and `describe`, and the cluster supports `alter` and `describe`; both also support `alter_configs` and `describe_configs`. Transactional ids support `write` and `describe`. */
   operation: string;
   /** `literal` (the default) or `prefixed`. */
   pattern_type?: string;
@@ -44,31 +52,47 @@ export type Acl = {
   resource_type: string;
 };
 
-/** Whether an operation is allowed, and why. */
-export type AclDecision = {
-  /** The ACLs that deny it, else those that allow it. */
-  acls: Array<AclDetail>;
-  /** Whether it is allowed. */
-  allowed: boolean;
-  /** The reason as a sentence. */
-  detail: string;
-  /** `super_user`, `allowed`, `denied`, `no_acl` or `internal_topic`. */
-  reason: string;
+/** The ACLs that a request changed. */
+export type AclChanges = {
+  /** The ACLs that were added, excluding any that already existed. */
+  added: Array<AclDetail>;
+  /** The ACLs that existed and were removed. */
+  removed: Array<AclDetail>;
 };
 
-/** What has changed. */
-export type AclChanges = {
-  /** The ACLs that did not exist before. */
-  added: Array<AclDetail>;
-  /** The ACLs that existed before. */
-  removed: Array<AclDetail>;
+/** A permission to check. */
+export type AclCheck = {
+  /** The groups that the user's identity provider reports, as `Group:NAME`. If the user is stored in the cluster, its stored groups are added. */
+  groups?: Array<string>;
+  /** The client's IP address. If it is omitted, ACLs for a specific address do not apply. */
+  host?: string;
+  /** The name of the topic, the group or the transactional id. */
+  name?: string;
+  /** The operation to check. */
+  operation: string;
+  /** `User:NAME`. */
+  principal: string;
+  /** `topic`, `group`, `transactional_id` or `cluster`. */
+  resource_type: string;
+};
+
+/** Whether an operation is allowed, and why. */
+export type AclDecision = {
+  /** The ACLs that deny the operation or, if there are none, the ACLs that allow it. */
+  acls: Array<AclDetail>;
+  /** Whether the operation is allowed. */
+  allowed: boolean;
+  /** A human-readable explanation of `reason`. */
+  detail: string;
+  /** Why the operation is allowed or denied: `super_user`, `allowed`, `denied`, `no_acl` or `internal_topic`. */
+  reason: string;
 };
 
 /** An ACL in a response. */
 export type AclDetail = {
-  /** An IP address, or `*`. */
+  /** The client IP address that the ACL applies to, or `*` for all. */
   host: string;
-  /** The name, the prefix, or `*`. */
+  /** The resource name or name prefix that the ACL applies to, or `*` for all names. */
   name: string;
   /** The operation. */
   operation: string;
@@ -90,37 +114,21 @@ export type AclPage = {
   next_page_token?: string;
 };
 
-/** A question about a right. */
-export type AclCheck = {
-  /** The groups that its identity provider states, as `Group:NAME`. Those of a user of the cluster are added. */
-  groups?: Array<string>;
-  /** Its IP address. Without one, ACLs for one address do not apply. */
-  host?: string;
-  /** The name of the topic, the group or the transactional id. */
-  name?: string;
-  /** As in an ACL. */
-  operation: string;
-  /** `User:NAME`. */
-  principal: string;
-  /** As in an ACL. */
-  resource_type: string;
-};
-
 /** A node to be added. */
 export type AddNode = {
   /** The address of the node's peer listener, as `host:port`. */
   peer_address: string;
 };
 
-/** Changes of ACLs, at most 1,000 in all. */
+/** Changes to ACLs, at most 1,000 in total. */
 export type AlterAcls = {
   /** ACLs to add. */
   add?: Array<Acl>;
-  /** Templates whose ACLs are added. */
+  /** Predefined sets of ACLs (templates) to add. */
   grant?: Array<Grant>;
-  /** ACLs to remove. All their fields must be equal. */
+  /** ACLs to remove. An ACL is removed only if all its fields match. */
   remove?: Array<Acl>;
-  /** Templates whose ACLs are removed. */
+  /** Predefined sets of ACLs (templates) to remove. */
   revoke?: Array<Grant>;
 };
 
@@ -142,27 +150,27 @@ export type AlterTopic = {
   reset?: Array<string>;
 };
 
-/** How long a record waits after a failure. Chance adds up to a fifth. A queue that is created with `push` has 5000, 4 and 86400000 by default. */
+/** How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000. */
 export type BackoffRequest = {
-  /** Each further failure multiplies the time by this. */
+  /** Each further failure multiplies the delay by this factor. */
   factor?: number;
-  /** The time after the first failure, in ms. */
+  /** The delay after the first failure, in ms. */
   first_ms?: number;
-  /** The longest time, in ms. */
+  /** The maximum delay, in ms. */
   max_ms?: number;
 };
 
-/** The position of written batches. */
+/** The offsets of the written batches. */
 export type BatchesResponse = {
-  /** The offset of the first record. Absent with `acks=none`, and for a duplicate whose offsets the partition no longer stores. */
+  /** The offset of the first record. Absent with `acks=none`, and for a deduplicated retry whose original offsets the partition no longer remembers. */
   base_offset?: number;
   /** The durability that the request waited for: `none`, `leader`, `replicated` or `fsync`. */
   durability: string;
-  /** The offset of the last record. Absent without `base_offset`. */
+  /** The offset of the last record. Absent if `base_offset` is absent. */
   last_offset?: number;
 };
 
-/** A topic as its backup has it. */
+/** A topic's settings as recorded in its backup. */
 export type BeginRestore = {
   /** Configs to set, with their values as strings. */
   config?: { [name: string]: string };
@@ -170,34 +178,34 @@ export type BeginRestore = {
   partitions: number;
   /** Number of replicas of each partition. The default is 3, or the number of nodes if there are fewer. */
   replication_factor?: number;
-  /** The topic's id. The topic keeps it unless another topic has it. */
+  /** The id that the topic had when it was backed up. The restored topic keeps this id unless another topic has it. */
   topic_id: string;
 };
 
-/** How a long transaction begins. */
+/** The options of a long transaction, which spans several requests. */
 export type BeginTransaction = {
-  /** With `transactional_id`: the result of `claimTransactionalId`. An older epoch gets 409 `producer-fenced`. */
+  /** With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409 `producer-fenced`. */
   epoch?: number;
   /** The time until the transaction is aborted, in ms; by default 30000. More than 60000 needs a `transactional_id`. */
   timeout_ms?: number;
-  /** The name under which the transaction runs. A name has one transaction at a time. */
+  /** The transactional id to use. Each id can have one open transaction at a time. */
   transactional_id?: string;
 };
 
 /** The caller of a request. */
 export type CallerDetail = {
-  /** The end of its credential, in ms since 1970-01-01 UTC. */
+  /** When the caller's credential expires, in ms since 1970-01-01 UTC. */
   expires_at?: number;
-  /** Its groups. */
+  /** The groups that the caller belongs to. */
   groups: Array<string>;
-  /** The kind of its credential: `token`, `password`, `jwt`, `certificate`, or `none` on a node that needs none. */
+  /** How the caller authenticated: `token`, `password`, `jwt`, `certificate`, or `none` if the node requires no credentials. */
   method: string;
-  /** Its user. */
+  /** The caller's principal. */
   principal: string;
   scope?: ScopeDetail;
-  /** Whether no ACL applies to it. A scope still does. */
+  /** Whether the caller bypasses ACLs. A token's scope still applies. */
   super_user: boolean;
-  /** The id of its token or key. */
+  /** The id of the caller's token or key. */
   token_id?: string;
 };
 
@@ -205,11 +213,11 @@ export type CallerDetail = {
 export type ClusterChange = {
   /** `node-added`, `node-online`, `node-stopping`, `node-down`, `node-drained`, `node-undrained`, `node-removed`, `topic-created`, `topic-changed`, `topic-deleted` or `config-changed`. Later versions may add kinds. */
   kind: string;
-  /** The node, for the kinds that begin with `node-`. */
+  /** The node that changed. Present if `kind` begins with `node-`. */
   node_id?: number;
-  /** When the answering node has seen it, in ms since 1970-01-01 UTC. */
+  /** When the responding node saw the change, in ms since 1970-01-01 UTC. */
   timestamp: number;
-  /** The topic, for the kinds that begin with `topic-`. */
+  /** The topic that changed. Present if `kind` begins with `topic-`. */
   topic?: string;
 };
 
@@ -225,7 +233,7 @@ export type ClusterDetail = {
   cluster_id?: string;
   /** The id of the controller, which leads the metadata quorum. Absent while there is no controller. */
   controller?: number;
-  /** Faults of partitions and nodes. */
+  /** The cluster's health report, which lists the current faults of partitions and nodes. */
   health: Health;
   /** The index of the last metadata log entry that this state includes. */
   metadata_version: number;
@@ -243,37 +251,37 @@ export type ClusterDetail = {
   voters: Array<number>;
 };
 
-/** The numbers of the cluster. */
+/** Cluster statistics. */
 export type ClusterStats = {
-  /** The last 100 changes that the answering node has seen since its start, the newest first. */
+  /** The last 100 changes to nodes, topics and configs that the responding node has seen since it started, newest first. */
   changes: Array<ClusterChange>;
   /** The nodes, ordered by id. */
   nodes: Array<NodeStats>;
-  /** The number of their partitions. */
+  /** The total number of partitions. */
   partition_count: number;
-  /** The number of topics, with the internal ones. */
+  /** The number of topics, including internal topics. */
   topic_count: number;
-  /** The rates of all topics together. */
+  /** The total throughput of all topics. */
   traffic: TrafficHistory;
 };
 
 /** Offsets that a member commits. */
 export type CommitMemberOffsets = {
-  /** The cursor of the member's last answer. */
+  /** The `cursor` (an opaque position token) from the last response that the member received. */
   cursor: string;
-  /** The offsets. All are committed, or none. */
+  /** The offsets, which are committed atomically. */
   offsets: Array<OffsetItem>;
 };
 
 /** Offsets to commit. */
 export type CommitOffsets = {
-  /** The offsets. All are committed, or none. */
+  /** The offsets, which are committed atomically. */
   offsets: Array<OffsetItem>;
 };
 
-/** The end of a long transaction. */
+/** A request to commit a transaction that spans several requests. */
 export type CommitTransaction = {
-  /** The number of the transaction's steps, so that a lost step cannot be left out. */
+  /** The number of write requests (steps) sent in this transaction. The commit fails if one of them was lost. */
   steps: number;
 };
 
@@ -299,27 +307,27 @@ export type ConfigValue = {
 
 /** A request to move partitions. */
 export type CreateReassignment = {
-  /** 1 to 10,000 partitions. */
+  /** The partitions to reassign (1 to 10,000), each with its target replicas. */
   partitions: Array<WantedReplicas>;
-  /** The limit for copying, for each node that gets replicas. By default there is none. */
+  /** The replication throttle for each node that receives replicas. By default there is no throttle. */
   throttle_bytes_per_second?: number;
 };
 
-/** A ticket to make. */
+/** A request for a ticket, which is a credential that can be put in the URL of a GET request to one path. */
 export type CreateTicket = {
-  /** The path of the request, as the node receives it, without a query. */
+  /** The URL path for which the ticket is valid, as the node receives it and without a query string. */
   path: string;
-  /** Whether it opens the path any number of times, until the caller's credential ends. An `EventSource` needs that to reconnect. The path must begin with `/v1/topics/`, and the credential must have an end. */
+  /** Whether the ticket can be used any number of times until the caller's credential expires. An `EventSource` needs this to reconnect. The path must start with `/v1/topics/`, and the credential must have an expiry time. */
   reusable?: boolean;
 };
 
-/** A token or an API key to make. */
+/** A token or an API key to create. */
 export type CreateToken = {
-  /** Whether it may mint tokens. By default it may unless it has a scope. */
+  /** Whether this credential may mint tokens. The default is true unless it has a scope. */
   can_mint?: boolean;
-  /** How long it is valid, in ms. A token has 10 minutes by default and 30 days at most, and ends no later than the credential that mints it. A key does not expire by default. */
+  /** The lifetime in ms. A token lasts 10 minutes by default and 30 days at most, and expires no later than the credential that mints it. A key does not expire by default. */
   expires_in_ms?: number;
-  /** A label for people. */
+  /** A human-readable label. */
   name?: string;
   rate?: Rate;
   scope?: TokenScope;
@@ -340,32 +348,32 @@ export type CreateTopic = {
 /** An offset in a dead-letter topic. */
 export type DeadLetterOffset = number;
 
-/** Some dead letters, by their offsets in the dead-letter topic. Without a field or a body: all that are there. */
+/** Selects dead letters by their offsets in the dead-letter topic. An empty or missing body selects all of them. */
 export type DeadLetterRequest = {
-  /** All before this offset. */
+  /** Select all dead letters before this offset. */
   before_offset?: number;
-  /** These. */
+  /** Select the dead letters at these offsets. */
   offsets?: Array<DeadLetterOffset>;
 };
 
-/** The effect of a redrive or a discard. */
+/** The response to a request that redrives (delivers again) or discards dead letters. */
 export type DeadLettersChosen = {
-  /** The number of the dead letters that were neither redriven nor discarded before. */
+  /** The number of dead letters affected, excluding any that had already been redriven or discarded. */
   count: number;
 };
 
-/** A request for elections. */
+/** A request to elect partition leaders. */
 export type ElectLeaders = {
   /** The kind of election. */
   kind: ElectionKind;
-  /** Up to 10,000 partitions. By default all. */
+  /** The partitions to elect leaders for, at most 10,000. The default is all partitions. */
   partitions?: Array<ElectionPartition>;
 };
 
-/** The kind of an election. */
+/** The type of a leader election. */
 export type ElectionKind = "preferred" | "unclean";
 
-/** A partition of an election. */
+/** A partition for which to elect a leader. */
 export type ElectionPartition = {
   /** The partition, counted from 0. */
   partition: number;
@@ -379,7 +387,7 @@ export type ElectionResult = {
   leader?: number;
   /** The partition, counted from 0. */
   partition: number;
-  /** `elected`; `not-needed` if the partition had such a leader; `not-available` if no such replica can lead now. */
+  /** `elected`; `not-needed` if the partition already had a suitable leader; `not-available` if no suitable replica can become the leader now. */
   result: string;
   /** The topic's name. */
   topic: string;
@@ -391,7 +399,7 @@ export type ElectionResults = {
   partitions: Array<ElectionResult>;
 };
 
-/** The settings that the topic must have. Omitted settings are not compared. */
+/** The settings with which to create the topic. If the topic already exists, it must match the settings that are given. */
 export type EnsureTopic = {
   /** Configs to set, with their values as strings. */
   config?: { [name: string]: string };
@@ -401,41 +409,41 @@ export type EnsureTopic = {
   replication_factor?: number;
 };
 
-/** A whole transaction. It has records, a group, a queue, or several of these. */
+/** A transaction in a single request. It contains records, group offsets, queue acknowledgements, or a combination. */
 export type ExecuteTransaction = {
-  /** With `transactional_id`: the result of `claimTransactionalId`. An older epoch gets 409 `producer-fenced`. */
+  /** With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409 `producer-fenced`. */
   epoch?: number;
   group?: TransactionGroup;
-  /** The records, in parts. All parts together have the limits of one produce, and at most 1,000 partitions. */
+  /** The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one produce request and write to at most 1,000 partitions. */
   produce?: Array<TransactionPart>;
   queue?: TransactionQueue;
   /** The time until the transaction is aborted, in ms; by default 10000. More than 60000 needs a `transactional_id`. */
   timeout_ms?: number;
-  /** The name under which the transaction runs. A name has one transaction at a time. */
+  /** The transactional id to use. Each id can have one open transaction at a time. */
   transactional_id?: string;
 };
 
-/** A record that needs more time. */
+/** A request to extend a queue record's lease, because the worker needs more time. */
 export type ExtendItem = {
-  /** The new length of the lease in ms. By default it keeps its length. */
+  /** The new lease duration, in ms. The default is the lease's current duration. */
   lease_ms?: number;
-  /** The receipt of the delivery. */
+  /** The receipt that came with the queue record, which identifies this delivery. */
   receipt: string;
 };
 
-/** The wrong passwords from one address. */
+/** The failed logins from one address. */
 export type FailedLoginsItem = {
   /** An IPv4 address, or an IPv6 network such as `2001:db8::/64`. */
   address: string;
-  /** The wrong passwords that still count, and those that wait for their check. For each name, one is forgotten in six seconds. */
+  /** The number of recent failed logins, plus the attempts that are waiting to be checked. For each user name, the count decreases by one every six seconds. */
   failures: number;
-  /** Whether it gets 429 now for some name. */
+  /** Whether logins from this address currently get 429 for at least one user name. */
   throttled: boolean;
-  /** The users that it has tried. Names of no user are left out, because they may be passwords. */
+  /** The user names tried from this address. Names that match no user are omitted, because they may be passwords. */
   users: Array<string>;
 };
 
-/** Addresses with wrong passwords. */
+/** The addresses with recent failed logins. */
 export type FailedLoginsList = {
   /** The addresses, the one with the most failures first. */
   items: Array<FailedLoginsItem>;
@@ -447,7 +455,7 @@ export type FaultDetail = {
   advice: string;
   /** The kind of fault: `node-lease-expired`, `metadata-differs`, `no-controller`, `node-unresponsive`, `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `peer-unreachable`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or `compaction-failed`. Later versions may add kinds. */
   code: string;
-  /** The cause, with the path of the file. */
+  /** A description of the fault's cause, including the path of any affected file. */
   detail: string;
   /** The node that has the fault. Absent for `no-leader` and `not-enough-replicas`. */
   node_id?: number;
@@ -461,9 +469,9 @@ export type FaultDetail = {
 
 /** The partitions to read, and how much to return. */
 export type FetchPartitions = {
-  /** Only records whose key, value or header values contain this text, in any case. */
+  /** Only records whose key, value or header values contain this text, ignoring case. */
   contains?: string;
-  /** The shape of the values, as in `fetchRecords`. */
+  /** How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`. */
   encoding?: string;
   /** Only records for which this CEL expression is true, such as `value.total > 100`. */
   filter?: string;
@@ -473,7 +481,7 @@ export type FetchPartitions = {
   isolation?: string;
   /** Only records with this key. */
   key?: string;
-  /** Only records whose key begins with this text. */
+  /** Only records whose key starts with this text. */
   key_prefix?: string;
   /** Maximum size of the records in the response, in bytes. The first record is returned even if it is larger. */
   max_bytes?: number;
@@ -483,11 +491,11 @@ export type FetchPartitions = {
   max_wait_ms?: number;
   /** Number of bytes to wait for, in all partitions together. */
   min_bytes?: number;
-  /** The reaction to an offset that is out of range, as in `fetchRecords`. */
+  /** What to do if an offset is out of range, as in `fetchRecords`. */
   offset_reset?: string;
   /** The partitions, each at most once. To continue, send the `partitions` of the last response. */
   partitions: Array<PartitionStart>;
-  /** Whether to leave out the records whose header `tg-expires-at` has passed. */
+  /** Whether to skip records whose `tg-expires-at` header is in the past. */
   skip_expired?: boolean;
 };
 
@@ -495,11 +503,11 @@ export type FetchPartitions = {
 export type FetchResponse = {
   /** Whether all readable records are below `next_offset`. It stays false while the leader does not know the end of the partition. */
   caught_up: boolean;
-  /** With a filter: the number of records for which the expression had no result, for example because a field is missing. */
+  /** With a filter: the number of records for which the expression failed, for example because a field is missing. */
   filter_errors?: number;
   /** The high watermark: records below it are acknowledged. */
   high_watermark: number;
-  /** The last stable offset: no transaction is open below it. A read of committed records ends there. Absent while the leader does not know the end of the partition. `high_watermark` is then only a lower bound. */
+  /** The last stable offset, below which no transaction is open. A `read_committed` fetch ends here. Absent while the leader does not know where the partition ends; `high_watermark` is then only a lower bound. */
   last_stable_offset?: number;
   /** The partition's earliest offset. */
   log_start_offset: number;
@@ -509,9 +517,9 @@ export type FetchResponse = {
   poll_after_ms: number;
   /** The records, ordered by offset. Empty if none arrived in time. */
   records: Array<FetchedRecord>;
-  /** With a filter: the number of records that it has seen. */
+  /** With a filter: the number of records scanned. */
   scanned_records?: number;
-  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the next request to go on. */
+  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan reached its time or byte limit; send the next request to continue. */
   stopped_by?: string;
 };
 
@@ -529,21 +537,21 @@ export type FetchedHeader = {
 export type FetchedPartitions = {
   /** Whether all partitions are read up to their last readable record. */
   caught_up: boolean;
-  /** With a filter: the number of records for which the expression had no result, for example because a field is missing. */
+  /** With a filter: the number of records for which the expression failed, for example because a field is missing. */
   filter_errors?: number;
-  /** The partitions of the request, with the offsets for the next one. */
+  /** The requested partitions, with the offsets for the next request. */
   partitions: Array<PartitionPosition>;
   /** Time to wait before the next request, in ms. It is 0 unless the node is stopping. */
   poll_after_ms: number;
   /** The records, ordered by offset in each partition. Empty if none arrived in time. */
   records: Array<FetchedRecord>;
-  /** With a filter: the number of records that it has seen. */
+  /** With a filter: the number of records scanned. */
   scanned_records?: number;
-  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the next request to go on. */
+  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan reached its time or byte limit; send the next request to continue. */
   stopped_by?: string;
 };
 
-/** A stored record, with exactly one of `value`, `text`, `base64`, `tombstone` and, in live streams, `omitted`. */
+/** A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or `omitted` if it is too large for a live stream. */
 export type FetchedRecord = {
   /** The value, as base64. */
   base64?: string;
@@ -570,51 +578,51 @@ export type FetchedRecord = {
   value?: unknown;
 };
 
-/** The end of a restore. */
+/** A request to finish a restore. */
 export type FinishRestore = {
-  /** The answer of `getTopicHistory` as JSON text, with the holes of the backup added. Fields of later releases are ignored. */
+  /** The response of `getTopicHistory` as a JSON string, with the backup's missing offset ranges added to `holes`. Fields from later releases are ignored. */
   history: string;
 };
 
-/** The ACLs of a common role. */
+/** A predefined set of ACLs (a template) for a common kind of client, such as a producer, applied to one principal. */
 export type Grant = {
   group?: NameOrPrefix;
-  /** As in an ACL. */
+  /** The IP address from which the client connects, or `*` (the default) for all. */
   host?: string;
-  /** As in an ACL. */
+  /** `User:NAME`, `Group:NAME`, or `User:*` for every user. */
   principal: string;
   /** `producer` writes to `topic`. `consumer` reads `topic` in `group`. `browser_tail` reads `topic`. `operator` manages the cluster and all topics and groups, but reads and writes no records. */
   template: string;
   topic?: NameOrPrefix;
 };
 
-/** A group, with its members and how far it is. */
+/** A consumer group, with its members and its lag. */
 export type GroupDetail = {
-  /** Rises with each change of members, subscriptions and topics. */
+  /** The group epoch, which increases with each change of members, subscriptions or topics. */
   epoch: number;
   /** The group's name. */
   group_id: string;
-  /** The records that the group has not read yet, in all partitions that are available. */
+  /** The number of records that the group has not read yet, summed over all available partitions. */
   lag_records: number;
-  /** The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read. */
+  /** The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read. */
   lag_seconds?: number;
-  /** The members, by name. */
+  /** The members, ordered by name. */
   members: Array<GroupMemberItem>;
   /** The partitions that the group reads or has read. */
   partitions: Array<GroupPartition>;
-  /** `empty`, `reconciling` while partitions are passed on, or `stable`. */
+  /** `empty`, `reconciling` (partitions are moving between members) or `stable`. */
   state: string;
 };
 
 /** The lag and the rates of a group in the last hour, or since the node's start. */
 export type GroupHistory = {
-  /** The mean of the last 30 s. */
+  /** The rates averaged over the last 30 seconds. */
   current: GroupRates;
   /** The time between two samples in ms. */
   interval_ms: number;
   /** The samples, oldest first. While more than 1,000 groups are in use, those with the least lag have only recent samples. */
   samples: Array<GroupRates>;
-  /** For how long the group has had a lag without a commit, in seconds; at most an hour. */
+  /** How long the group has been lagging without committing, in seconds; at most an hour. */
   stalled_seconds: number;
 };
 
@@ -624,19 +632,19 @@ export type GroupItem = {
   group_id: string;
   /** The number of members. */
   member_count: number;
-  /** The user in whose share the group counts. Absent if it has none, or if the caller may not describe the cluster. */
+  /** The user who owns the group, and whose resource limits it counts against. Absent if the group has no owner, or if the caller may not describe the cluster. */
   owner?: string;
-  /** `empty`, `reconciling` while partitions are passed on, or `stable`. */
+  /** `empty`, `reconciling` (partitions are moving between members) or `stable`. */
   state: string;
 };
 
-/** How far a group is behind. */
+/** A group's lag. */
 export type GroupLag = {
   /** The partitions that the group reads or has read. */
   partitions: Array<GroupPartition>;
-  /** The records that the group has not read yet, in all partitions that are available. */
+  /** The number of records that the group has not read yet, summed over all available partitions. */
   records: number;
-  /** The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read. */
+  /** The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read. */
   seconds?: number;
   /** The number of partitions whose lag is unknown. */
   unavailable_partitions: number;
@@ -644,23 +652,23 @@ export type GroupLag = {
 
 /** A member of a group. */
 export type GroupMemberItem = {
-  /** Its partitions. */
+  /** The partitions assigned to the member. */
   assignment: Array<PartitionName>;
-  /** How partitions are distributed. */
+  /** The strategy that assigns partitions to members. */
   assignor: string;
-  /** The name of the client's program. */
-  client_id: string;
-  /** Whether the member has left, and its partitions are kept for it. */
+  /** Whether the member has left temporarily and keeps its partitions (static membership). */
   away: boolean;
-  /** The name that the client keeps when it starts again. Absent if it has none. */
+  /** The name of the client application. */
+  client_id: string;
+  /** The static membership id, which the client keeps across restarts. Absent if it has none. */
   instance_id?: string;
   /** The protocol of a Kafka client: `classic` or `consumer`. Absent for a member that uses HTTP. */
   kafka_protocol?: string;
-  /** The epoch of its partitions. */
+  /** The epoch of the member's assignment. */
   member_epoch: number;
   /** The member's name. */
   member_id: string;
-  /** Partitions that it has been asked to give up. */
+  /** The partitions that the member has been asked to give up. */
   revoking: Array<PartitionName>;
 };
 
@@ -670,17 +678,17 @@ export type GroupOffsets = {
   offsets: Array<CommittedOffset>;
 };
 
-/** The groups of the node. */
+/** A list of consumer groups. */
 export type GroupPage = {
-  /** The groups, by name. */
+  /** The groups, ordered by name. */
   items: Array<GroupItem>;
 };
 
-/** How far a group is in a partition. */
+/** A group's committed offset and lag in one partition. */
 export type GroupPartition = {
-  /** The records that the group has not read yet. Deleted records do not count. Absent if the partition is not available. */
+  /** The number of records that the group has not read yet, excluding deleted records. Absent if the partition is unavailable. */
   lag_records?: number;
-  /** The age of the first of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read. */
+  /** The age of the first unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read. */
   lag_seconds?: number;
   /** The last stable offset of the partition. Absent if the partition is not available. */
   latest_offset?: number;
@@ -688,7 +696,7 @@ export type GroupPartition = {
   member_id?: string;
   /** The text that was committed with the offset. Absent if there is none. */
   metadata?: string;
-  /** The committed offset: that of the next record to read. Absent if the group has committed none. */
+  /** The committed offset, which is the offset of the next record to read. Absent if the group has committed none. */
   next_offset?: number;
   /** The partition. */
   partition: number;
@@ -696,35 +704,35 @@ export type GroupPartition = {
   topic: string;
 };
 
-/** How fast a group moves, in offsets per second. */
+/** How fast a group reads and its partitions grow, in offsets per second. */
 export type GroupRates = {
-  /** The records that the group had not read at that time. Absent in a mean. */
+  /** The group's lag in records at the time of the sample. Absent if this object is the 30-second average rather than a sample. */
   lag_records?: number;
-  /** The advance of the group's committed offsets. */
+  /** How fast the group's committed offsets advance, in offsets per second. */
   read: number;
-  /** The end of the sample, in ms since 1970-01-01 UTC. Absent in a mean. */
+  /** The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average rather than a sample. */
   timestamp?: number;
-  /** The growth of the group's partitions. */
+  /** How fast the group's partitions grow, in offsets per second. */
   written: number;
 };
 
-/** A group with its numbers, in all of its topics. */
+/** A group with its statistics, across all of its topics. */
 export type GroupStatsItem = {
-  /** The mean of the last 30 s. */
+  /** The rates averaged over the last 30 seconds. */
   current: GroupRates;
   /** The group's name. */
   group_id: string;
-  /** The records that the group has not read yet, in all partitions that are available. */
+  /** The number of records that the group has not read yet, summed over all available partitions. */
   lag_records: number;
-  /** The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read in time. */
+  /** The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read in time. */
   lag_seconds?: number;
   /** The number of members. */
   member_count: number;
-  /** For how long the group has had a lag without a commit, in seconds; at most an hour. */
+  /** How long the group has been lagging without committing, in seconds; at most an hour. */
   stalled_seconds: number;
-  /** `empty`, `reconciling` while partitions are passed on, or `stable`. */
+  /** `empty`, `reconciling` (partitions are moving between members) or `stable`. */
   state: string;
-  /** The number of all such topics. */
+  /** The total number of topics in which the group has offsets. */
   topic_count: number;
   /** The first ten topics in which the group has offsets. */
   topics: Array<string>;
@@ -732,7 +740,7 @@ export type GroupStatsItem = {
   unavailable_partitions: number;
 };
 
-/** A page of groups with their numbers. */
+/** A page of groups with their statistics. */
 export type GroupStatsPage = {
   /** The groups of this page. */
   items: Array<GroupStatsItem>;
@@ -754,67 +762,67 @@ export type Health = {
 export type HealthReport = {
   /** Faults of partitions and the disk. Present only with `verbose`. */
   health?: Health;
-  /** `alive` or `ready`. */
+  /** The node's status: `alive` from `/livez`, or `ready` from `/readyz`. */
   status: string;
 };
 
-/** A sign of life. */
+/** A heartbeat from a group member. */
 export type Heartbeat = {
-  /** Whether all records before the cursor are processed: the group then commits their offsets. */
+  /** Whether all records before the cursor have been processed. If so, the group commits their offsets. */
   ack?: boolean;
-  /** The cursor of the member's last answer. */
+  /** The cursor from the member's last response. */
   cursor: string;
   /** Maximum time to wait for a change of the member's partitions, in ms. */
   max_wait_ms?: number;
 };
 
-/** The end of a leader epoch. */
+/** A past leader epoch and the offset at which it ended. */
 export type HistoryEpoch = {
-  /** A position of this epoch, or of an earlier one, is valid up to this offset. */
+  /** The offset at which the leader epoch ended. A consumer's position from this epoch or an earlier one is valid only up to this offset. */
   end_offset: number;
   /** The epoch. */
   leader_epoch: number;
 };
 
-/** Offsets whose records are missing. */
+/** A range of offsets whose records were deleted before a backup could copy them. */
 export type HistoryHole = {
-  /** The first offset. */
+  /** The first missing offset. */
   from_offset: number;
-  /** The offset after the last one. */
+  /** The end of the range, exclusive. */
   to_offset: number;
 };
 
-/** The records that a topic had between its creation and its deletion. */
+/** One incarnation of a topic, from its creation to its deletion. */
 export type HistoryLog = {
-  /** The id in its cursors and files. It differs from `topic_id` after a restore. */
+  /** Identifies this incarnation of the topic in consumers' cursors and in files. It differs from `topic_id` after a restore. */
   log_id: string;
   /** The partitions, ordered by number. */
   partitions: Array<HistoryPartition>;
 };
 
-/** One partition of a log. */
+/** A partition's end offset and leader epochs in one incarnation of a topic. */
 export type HistoryPartition = {
-  /** The topic has the records of this log below this offset. */
+  /** The offset (exclusive) up to which the current topic has the records that this incarnation of the partition had. */
   end_offset: number;
   /** The leader epochs that have ended, ascending. */
   epochs: Array<HistoryEpoch>;
 };
 
-/** One part of a snapshot, and the partitions whose state it replaces. */
+/** A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed partitions. */
 export type ImportQueue = {
-  /** As `exportQueue` has returned it. */
+  /** The `data` that `exportQueue` returned for this part. */
   data: string;
-  /** A random number that is the same for all parts of one import. */
+  /** Identifies the import. Choose a random number, and send it with every part of the snapshot. */
   import_id: number;
-  /** The number of the part. Send the parts in their order; a retry changes nothing. */
+  /** Which part of the snapshot this is, counted from 0. Send the parts in order. Sending a part again changes nothing. */
   part: number;
-  /** The same for all parts. Other partitions keep their state. */
+  /** The partitions whose state is replaced, which must be the same in all parts. Other partitions keep their state. */
   sources: Array<ImportQueueSource>;
 };
 
 /** A partition whose state an import replaces. */
 export type ImportQueueSource = {
-  /** Its `index` in the snapshot. */
+  /** The partition's `index` in the snapshot. */
   index: number;
   /** The partition. */
   partition: number;
@@ -822,27 +830,27 @@ export type ImportQueueSource = {
   topic: string;
 };
 
-/** What a member subscribes to. */
+/** A request to join a consumer group, with the member's subscription and settings. */
 export type JoinGroup = {
-  /** How partitions are distributed. All members of a group have the same. */
+  /** How partitions are assigned to members. All members of a group must use the same assignor. */
   assignor?: string;
-  /** A name for the client's program, which descriptions of the group show. */
+  /** The name of the client application, which is shown in the group's description. */
   client_id?: string;
-  /** The cursor of the member's last answer, to change the subscription of a member that goes on. */
+  /** The cursor from the member's last response. Send it to change an existing member's subscription. */
   cursor?: string;
-  /** A name that this client keeps when it starts again, such as that of its container. When it joins under another member name, it gets the partitions that it had. Two active members cannot have the same one: 409 `instance-id-in-use`. */
+  /** A name that stays the same when the client restarts, such as its container's name (static membership). If the client rejoins under a new member name, it gets its previous partitions back. If an active member already has this id, the response is 409 `instance-id-in-use`. */
   instance_id?: string;
-  /** A unique value for this request, such as a UUID. A repeated request with it gets the same answer and changes nothing. Without it, a repeated request counts as another client, which replaces the member. */
+  /** A unique value for this request, such as a UUID. A retry with the same value returns the same response and changes nothing. Without it, a retry is treated as a new client that replaces the member. */
   join_id?: string;
   /** How long the member may process the records of one poll, in ms. */
   max_poll_interval_ms?: number;
   /** Where the group begins in a topic that it has not read before: at the `earliest` record, or at the end (`latest`). Partitions that are added later are read from their beginning. */
   offset_reset?: string;
-  /** The rack of the client. The member gets partitions with a replica there, where that costs no balance. */
+  /** The client's rack. The member is given partitions with a replica in this rack, as long as the assignment stays balanced. */
   rack?: string;
-  /** How long the member may be silent, in ms. After that, others get its partitions. */
+  /** How long the member may go without sending a request, in ms, before its partitions are reassigned. */
   session_timeout_ms?: number;
-  /** Whether to replace an active member with the same `instance_id`. Its calls get 404 `unknown-member` from then on. */
+  /** Whether to replace an active member with the same `instance_id`. The replaced member's requests then return 404 `unknown-member`. */
   takeover?: boolean;
   /** Also read all topics whose whole name matches this regular expression, now and later. Internal topics never match. */
   topic_regex?: string;
@@ -850,11 +858,11 @@ export type JoinGroup = {
   topics?: Array<string>;
 };
 
-/** The position of a record, or why it has none. */
+/** One record's result in a Kafka REST proxy produce response: its partition and offset, or an error. */
 export type KafkaRestOffset = {
-  /** `null`, or whether the record may have been written. */
+  /** `null` on success; otherwise a message that says whether the record may have been written. */
   error: unknown;
-  /** `null`, or 50003 in the problem `partial-write`: the record can be sent again. */
+  /** `null` on success. In a `partial-write` error, 50003, the Kafka REST proxy's code for a retriable failure. */
   error_code: unknown;
   /** The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer stored. */
   offset: unknown;
@@ -870,11 +878,11 @@ export type LastOffset = {
   partition: number;
 };
 
-/** The end of a membership. */
+/** A request to leave a group. */
 export type LeaveGroup = {
-  /** The cursor of the member's last answer, if all records before it are processed: the group then commits their offsets. */
+  /** The cursor from the member's last response. Send it only if all records before it have been processed, because the group commits their offsets. */
   cursor?: string;
-  /** Whether to keep the member's partitions for its session timeout, because it will come back under its name or with its `instance_id`. */
+  /** Whether the member keeps its partitions until its session times out. Use this if it will rejoin with the same name or `instance_id`. */
   keep_partitions?: boolean;
 };
 
@@ -888,15 +896,15 @@ export type LimitsResponse = {
   body_idle_timeout_ms: number;
   /** Maximum number of open connections. */
   connections: number;
-  /** Maximum size of a request's head in bytes. */
+  /** Maximum size of the request line and headers in bytes. */
   head_bytes: number;
-  /** Maximum time until a request's head is complete, in ms. */
+  /** Maximum time to receive the request line and headers, in ms. */
   head_timeout_ms: number;
   /** Maximum size of a record's headers in bytes, names and values together. */
   header_bytes_per_record: number;
   /** Maximum number of headers of a record. */
   headers_per_record: number;
-  /** Maximum size of all requests in progress on the node, and again of all responses, in bytes. */
+  /** Maximum total size of the requests in progress on the node, in bytes. The same limit applies separately to responses. */
   in_flight_bytes: number;
   /** Maximum depth of a JSON value. */
   json_depth: number;
@@ -916,11 +924,11 @@ export type LimitsResponse = {
   partitions_per_topic: number;
   /** Maximum `timeout_ms` of a produce, in ms. */
   produce_timeout_ms: number;
-  /** Maximum number of connections to the endpoints of queues. */
+  /** Maximum number of connections that the node opens to push queue records to webhook endpoints. */
   push_connections: number;
   /** Maximum number of records in a request. */
   records_per_request: number;
-  /** Maximum number of older segments that responses keep open. */
+  /** Maximum number of older log segment files that can be kept open for sending fetch responses. */
   response_files: number;
   /** Maximum length of a topic's name in characters. */
   topic_name_bytes: number;
@@ -930,19 +938,19 @@ export type LimitsResponse = {
 export type MemberState = {
   /** The member's partitions. */
   assignment: Array<PartitionPosition>;
-  /** The cursor for the next call. */
+  /** An opaque token with the member's positions. Send it in the next request. */
   cursor: string;
   /** How long the member may process the records of one poll, in ms. */
   max_poll_interval_ms: number;
-  /** The epoch of the member's partitions. */
+  /** The epoch of the member's assignment. */
   member_epoch: number;
   /** The member's name. */
   member_id: string;
   /** Partitions whose offsets were not committed, because the member no longer has them. */
   rejected: Array<PartitionName>;
-  /** How long the member may be silent, in ms. */
+  /** How long the member may go without sending a request, in ms. */
   session_timeout_ms: number;
-  /** The gaps: records that the group will not get, or that the log has lost. */
+  /** Gaps in the partitions: records that the group will never receive, or that the log has lost. */
   skipped: Array<SkippedRecords>;
 };
 
@@ -956,25 +964,25 @@ export type MovingPartition = {
   to: Array<number>;
   /** The topic's name. */
   topic: string;
-  /** The replicas of `to` that are not in sync yet. */
+  /** The target replicas that are not in sync yet. */
   waiting_for: Array<number>;
 };
 
-/** A record that has failed. */
+/** A negative acknowledgement: the worker failed to process this queue record. */
 export type NackItem = {
-  /** The time until the next delivery in ms, in place of the queue's backoff. */
+  /** The delay before the next delivery, in ms. Overrides the queue's backoff. */
   delay_ms?: number;
-  /** The reason. The queue keeps the first 128 bytes. */
+  /** Why processing failed. The queue keeps the first 128 bytes. */
   error?: string;
-  /** The receipt of the delivery. */
+  /** The receipt that came with the queue record, which identifies this delivery. */
   receipt: string;
 };
 
-/** One name, or all names with a prefix. Exactly one field is given. No character has a special meaning. */
+/** Matches one name, or all names with a prefix. Specify exactly one field. There are no wildcard characters. */
 export type NameOrPrefix = {
-  /** This name. */
+  /** Matches exactly this name. */
   name?: string;
-  /** All names that begin with this text. The empty text means all names. */
+  /** Matches all names that start with this prefix. An empty prefix matches all names. */
   prefix?: string;
 };
 
@@ -984,7 +992,7 @@ export type NodeDetail = {
   client_address: string;
   /** The node's address for Kafka's clients, `host:port`, if it has a Kafka listener. */
   kafka_address?: string;
-  /** Number of partitions that the node leads. Without `describe` on the cluster, only topics that the caller may describe count. */
+  /** Number of partitions that the node leads. If the caller lacks `describe` on the cluster, only topics that it may describe are counted. */
   leaders: number;
   /** The node's id. */
   node_id: number;
@@ -992,11 +1000,11 @@ export type NodeDetail = {
   peer_address?: string;
   /** The node's rack, if it is configured. */
   rack?: string;
-  /** Number of partitions that the node has a replica of. The same topics count. */
+  /** Number of replicas on the node. If the caller lacks `describe` on the cluster, only topics that it may describe are counted. */
   replicas: number;
   /** `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later versions may add roles. */
   roles: Array<string>;
-  /** `online`; `fenced` while the node starts or does not answer; `stopping` during its controlled shutdown; `draining` or `drained` if it is online and was drained, while it leads partitions and when it leads none. Later versions may add states. */
+  /** `online`; `fenced` while the node is starting or unresponsive; `stopping` during its controlled shutdown; `draining` if it was told to drain but still leads partitions; `drained` once it leads none. A draining or drained node is still online. Later versions may add states. */
   state: string;
 };
 
@@ -1006,41 +1014,41 @@ export type NodeList = {
   items: Array<NodeDetail>;
 };
 
-/** The numbers of a node. */
+/** A node's statistics. */
 export type NodeStats = {
-  /** The free bytes on the disk of its data directory. Absent if they are unknown. */
+  /** The free space on the disk that holds the node's data directory, in bytes. Absent if unknown. */
   disk_free_bytes?: number;
-  /** The size of that disk in bytes. Absent if it is unknown. */
+  /** The size of the disk that holds the node's data directory, in bytes. Absent if unknown. */
   disk_total_bytes?: number;
-  /** The number of partitions that it leads. */
+  /** The number of partitions that the node leads. */
   leader_count: number;
   /** The node's id. */
   node_id: number;
-  /** The number of partitions of which it has a replica. */
+  /** The number of replicas on the node. */
   replica_count: number;
-  /** The size of its segments in bytes. Absent if it is unknown. */
+  /** The total size of the node's segments in bytes. Absent if unknown. */
   size_bytes?: number;
 };
 
-/** The program of a node, as of its last start. */
+/** A node's release and the cluster versions that it supports, as of the node's last start. */
 export type NodeVersions = {
-  /** The highest cluster version that the program supports. */
+  /** The highest cluster version that the binary supports. */
   max_version: number;
-  /** The lowest cluster version that the program supports. */
+  /** The lowest cluster version that the binary supports. */
   min_version: number;
   /** The node's id. */
   node_id: number;
-  /** The release of its program. */
+  /** The release of the node's binary. */
   release: string;
 };
 
 /** An offset to commit. */
 export type OffsetItem = {
-  /** The offset that is committed now. If it is another one, nothing is changed: 409 `offset-changed`. */
+  /** Makes the commit conditional. If the currently committed offset differs from this value, nothing is changed and the response is 409 `offset-changed`. */
   expected_next_offset?: number;
   /** The leader epoch of the last record that was read. */
   leader_epoch?: number;
-  /** Any text, which `getGroup` returns. */
+  /** Arbitrary text to store with the committed offset. `getGroup` returns it. */
   metadata?: string;
   /** The offset of the next record to read. */
   next_offset: number;
@@ -1050,11 +1058,11 @@ export type OffsetItem = {
   topic: string;
 };
 
-/** In a live stream, this stands for the key, value and headers of a record that does not fit into a message. */
+/** In a live stream, this replaces the key, value and headers of a record that is too large for a message. */
 export type OmittedRecord = {
   /** The size of the encoded record. */
   bytes: number;
-  /** The path that returns the value (`fetchValue`). It is appended to the node's URL. */
+  /** The path from which to fetch the value (`fetchValue`), relative to the node's URL. */
   href: string;
 };
 
@@ -1067,7 +1075,7 @@ export type PartitionDetail = {
   earliest_offset?: number;
   /** The ids of the nodes whose replicas are in sync. */
   in_sync_replicas: Array<number>;
-  /** Committed records can be read below this offset. If it is below `latest_offset`, an open transaction begins there. Absent if `latest_offset` is absent. */
+  /** The last stable offset, below which committed records can be read. If it is less than `latest_offset`, an open transaction begins there. Absent if `latest_offset` is absent. */
   last_stable_offset?: number;
   /** The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition, and while a new leader has too few replicas to know which records were acknowledged. */
   latest_offset?: number;
@@ -1077,7 +1085,7 @@ export type PartitionDetail = {
   leader_epoch: number;
   /** The partition's number, counted from 0. */
   partition: number;
-  /** The offset after the last record that can be read. Markers and aborted records do not count. Absent if `latest_offset` is absent. */
+  /** The offset after the last readable record, ignoring transaction markers and aborted records. Absent if `latest_offset` is absent. */
   records_end?: number;
   /** The ids of the nodes with a replica, in order of preference. */
   replicas: Array<number>;
@@ -1107,11 +1115,11 @@ export type PartitionOffsets = {
   latest_offset: number;
   /** The partition's leader epoch. */
   leader_epoch: number;
-  /** The offset for `at` or `timestamp`. Absent without these parameters, and if no record matches. */
+  /** The offset that the `at` or `timestamp` query parameter looked up. Absent if neither was given, or if no record matches. */
   offset?: number;
   /** The partition. */
   partition: number;
-  /** The offset after the last record that can be read. Markers and aborted records do not count. */
+  /** The offset after the last readable record, ignoring transaction markers and aborted records. */
   records_end: number;
   /** The timestamp of the record at `offset`, if there is one, in ms since 1970-01-01 UTC. */
   timestamp?: number;
@@ -1129,7 +1137,7 @@ export type PartitionPosition = {
 
 /** Where to begin in a partition. At most one of `next_offset` and `at` is given; the default is `"at": "earliest"`. */
 export type PartitionStart = {
-  /** Begin at the `earliest` record, or at the end (`latest`), to get only new records. */
+  /** Start at the `earliest` record, or at the end (`latest`), to get only new records. */
   at?: string;
   /** The offset of the next record. */
   next_offset?: number;
@@ -1145,15 +1153,15 @@ export type PartitionTrimmed = {
   earliest_offset: number;
 };
 
-/** One name, or all names with a prefix. Exactly one field is given. No character has a special meaning. */
+/** Matches one name, or all names with a prefix. Exactly one field is present. There are no wildcard characters. */
 export type PatternDetail = {
-  /** This name. */
+  /** Matches exactly this name. */
   name?: string;
-  /** All names that begin with this text. The empty text means all names. */
+  /** Matches all names that start with this prefix. An empty prefix matches all names. */
   prefix?: string;
 };
 
-/** A partition to leave out. */
+/** A partition from which a poll should return no records. */
 export type PausedPartition = {
   /** The partition. */
   partition: number;
@@ -1161,13 +1169,13 @@ export type PausedPartition = {
   topic: string;
 };
 
-/** Some records of a queue. */
+/** The response to a peek, which shows a queue's records without leasing them. */
 export type PeekedRecords = {
   /** The records. */
   records: Array<QueuedRecord>;
 };
 
-/** The change of one offset. */
+/** One partition's committed offset before and after a reset. */
 export type PlannedOffset = {
   /** The committed offset before the reset. Absent if there was none. */
   expected_next_offset?: number;
@@ -1179,15 +1187,15 @@ export type PlannedOffset = {
   topic: string;
 };
 
-/** The request for new records. */
+/** A group member's request for its next records. */
 export type PollGroup = {
-  /** Whether all records before the cursor are processed: the group then commits their offsets. */
+  /** Whether all records before the cursor have been processed. If so, the group commits their offsets. */
   ack?: boolean;
-  /** Only records whose key, value or header values contain this text, in any case. */
+  /** Only records whose key, value or header values contain this text, ignoring case. */
   contains?: string;
-  /** The cursor of the member's last answer. */
+  /** The cursor from the member's last response. */
   cursor: string;
-  /** The shape of the values, as in `fetchRecords`. */
+  /** How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`. */
   encoding?: string;
   /** Only records for which this CEL expression is true, such as `value.total > 100`. */
   filter?: string;
@@ -1195,21 +1203,21 @@ export type PollGroup = {
   header?: Array<string>;
   /** Only records with this key. */
   key?: string;
-  /** Only records whose key begins with this text. */
+  /** Only records whose key starts with this text. */
   key_prefix?: string;
   /** Maximum size of the records in the response, in bytes. The first record is returned even if it is larger. */
   max_bytes?: number;
   /** Maximum number of records. */
   max_records?: number;
-  /** Maximum time to wait for records, in ms. The member counts as alive for this time and its session timeout. */
+  /** Maximum time to wait for records, in ms. The member counts as alive for this time plus its session timeout. */
   max_wait_ms?: number;
-  /** Partitions of which this poll returns no records. */
+  /** Partitions from which this poll returns no records. */
   paused?: Array<PausedPartition>;
-  /** Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move back. */
+  /** Offsets to read from, overriding the positions in the cursor. The committed offset does not move back. */
   seek?: Array<SeekPosition>;
-  /** Whether the member sends heartbeats while it processes the records. If it dies then, others get its partitions after `session_timeout_ms`, and not only after `max_poll_interval_ms`. */
+  /** Whether the member sends heartbeats while it processes the records. If such a member dies, its partitions are reassigned after `session_timeout_ms` instead of `max_poll_interval_ms`. */
   sends_heartbeats?: boolean;
-  /** Whether to leave out the records whose header `tg-expires-at` has passed. */
+  /** Whether to skip records whose `tg-expires-at` header is in the past. */
   skip_expired?: boolean;
 };
 
@@ -1217,21 +1225,21 @@ export type PollGroup = {
 export type PollResponse = {
   /** The member's partitions. */
   assignment: Array<PartitionPosition>;
-  /** The cursor for the next call. */
+  /** An opaque token with the member's positions. Send it in the next request. */
   cursor: string;
-  /** With a filter: the number of records for which the expression had no result, for example because a field is missing. */
+  /** With a filter: the number of records for which the expression failed, for example because a field is missing. */
   filter_errors?: number;
-  /** The epoch of the member's partitions. */
+  /** The epoch of the member's assignment. */
   member_epoch: number;
   /** The records, ordered by offset in each partition. Empty if none arrived in time. */
   records: Array<FetchedRecord>;
   /** Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have them. */
   rejected: Array<PartitionName>;
-  /** With a filter: the number of records that it has seen. */
+  /** With a filter: the number of records scanned. */
   scanned_records?: number;
-  /** The gaps: records that the group will not get, or that the log has lost. */
+  /** Gaps in the partitions: records that the group will never receive, or that the log has lost. */
   skipped: Array<SkippedRecords>;
-  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the next request to go on. */
+  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan reached its time or byte limit; send the next request to continue. */
   stopped_by?: string;
 };
 
@@ -1241,27 +1249,27 @@ export type Problem = {
   actual?: number;
   /** The assignor of the group (`inconsistent-assignor`). */
   assignor?: string;
-  /** The stored batch's index in the request, counted from 0. */
+  /** The index of the record batch that caused the error, counted from 0 within the request. */
   batch?: number;
-  /** The code of the first failure (`partial-write`). */
+  /** For a partly written produce request (`partial-write`): the error code of the first failure. */
   cause?: string;
   /** The failed checks of `/readyz`. */
   checks?: Array<string>;
   /** The error code, in kebab-case. Later versions may add codes. */
   code: string;
-  /** The column in the line, counted from 1. */
+  /** The column of the error within `line`, counted from 1. */
   column?: number;
-  /** Number of records that the stream, or a larger request, wrote before it failed. */
+  /** The number of records that a streamed or very large produce request wrote before it failed. */
   committed_records?: number;
-  /** The topic config. */
+  /** The name of the topic or cluster config that caused the error. */
   config?: string;
   /** The producer's current epoch (`producer-fenced`). */
   current_epoch?: number;
-  /** The cursor with which a member goes on after its transaction was refused (`offset-changed`). */
+  /** The group member's committed positions, from which to continue after a rejected transaction (`offset-changed`). */
   cursor?: string;
-  /** A description of this occurrence. */
+  /** A human-readable message that describes this error. */
   detail: string;
-  /** The most similar existing name, if there is a similar one. */
+  /** For an unknown name in the request: the most similar valid name, if there is one. */
   did_you_mean?: string;
   /** The differences between the existing topic or queue and the requested one (`topic-differs`, `queue-differs`). */
   differences?: Array<TopicDifference>;
@@ -1269,23 +1277,23 @@ export type Problem = {
   earliest_offset?: number;
   /** The error code of the Kafka REST proxy, on the paths of its API. */
   error_code?: number;
-  /** The rules that the request breaks. */
+  /** The validation errors in the request. */
   errors?: Array<ProblemItem>;
   /** The `expected_offset` of the request (`offset-mismatch`). */
   expected_offset?: number;
-  /** The sequence that the partition expects next from the producer, or a transaction's next step (`sequence-gap`). */
+  /** The expected producer sequence or, in a transaction, the expected step number (`sequence-gap`). */
   expected_seq?: number;
   /** The unknown field of the request. */
   field?: string;
-  /** The request header. */
+  /** The request header that caused the error. */
   header?: string;
-  /** Whether more records may be written than `committed_records`. */
+  /** Whether more than `committed_records` records may have been written. */
   in_doubt?: boolean;
-  /** The record's index in the request, counted from 0. */
+  /** The index of the record that caused the error, counted from 0 within the request. */
   index?: number;
   /** The path of the request. */
   instance: string;
-  /** The last record that was written to each partition. */
+  /** The last record that the request wrote to each partition before it failed. */
   last?: Array<LastOffset>;
   /** The end of the partition: records below it can be read (`offset-out-of-range`). */
   latest_offset?: number;
@@ -1293,7 +1301,7 @@ export type Problem = {
   leader?: number;
   /** The limit that was exceeded. */
   limit?: number;
-  /** The line in the request's body, counted from 1. For a stream, it is the first line that was not written. */
+  /** The request body's line with the error, counted from 1. For a streamed produce, the first line not written. */
   line?: number;
   /** The partition's log end offset, which the next record gets (`offset-mismatch`). */
   log_end_offset?: number;
@@ -1303,39 +1311,39 @@ export type Problem = {
   members?: number;
   /** The same as `detail`, on the paths of the Kafka REST proxy's API. */
   message?: string;
-  /** The committed offset (`offset-changed`). Absent if there is none. Where the reader of a cursor continues (`offset-out-of-range`). */
+  /** For `offset-changed`: the committed offset, absent if there is none. For `offset-out-of-range` with a cursor: the offset at which to continue. */
   next_offset?: number;
-  /** The node's id. */
+  /** The id of the node that the error concerns. */
   node_id?: number;
-  /** The offset. */
+  /** The offset of the record or batch that the error concerns. */
   offset?: number;
   /** The outcome for each record (`partial-write`), on the paths of the Kafka REST proxy's API. */
   offsets?: Array<KafkaRestOffset>;
-  /** The operation for which the caller lacks the right. */
+  /** The operation for which the caller lacks permission. */
   operation?: string;
-  /** The query parameter. */
+  /** The query parameter that caused the error. */
   parameter?: string;
-  /** The partition. */
+  /** The partition that the error concerns. */
   partition?: number;
   /** The topic's number of partitions. */
   partition_count?: number;
-  /** JSON pointer to the field in the request, or to the part of a transaction. */
+  /** The JSON pointer to the request field, or the part of a transaction, that caused the error. */
   pointer?: string;
-  /** The quota that is used up: a field of `Rate`, `failed_logins` or `producer_ids`. */
+  /** The name of the exceeded quota: a rate quota (a field of `Rate`), `failed_logins` or `producer_ids`. */
   quota?: string;
-  /** Why the offset has no records: `trimmed` or `future`, and for a cursor also `truncated`, `compacted` or `missing` (`offset-out-of-range`). What is wrong with the credential: `missing`, `invalid`, `expired` or `revoked` (`unauthenticated`). Why a transaction is aborted, as in `getTransaction` (`transaction-aborted`). */
+  /** For `offset-out-of-range`: `trimmed` or `future`, and with a cursor also `truncated`, `compacted` or `missing`. For `unauthenticated`: whether the credential is `missing`, `invalid`, `expired` or `revoked`. For `transaction-aborted`: why the transaction was aborted, as in `getTransaction`. */
   reason?: string;
   /** The sequence in the request (`sequence-gap`). */
   received_seq?: number;
-  /** The offset after the partition's last record, without markers and aborted records (`offset-mismatch`). */
+  /** The offset after the last record, ignoring transaction markers and aborted records (`offset-mismatch`). */
   records_end?: number;
   /** The request's id, as in the header `Request-Id` and in the node's log. */
   request_id: string;
   /** The requested offset (`offset-out-of-range`). */
   requested_offset?: number;
-  /** The name of that resource, which need not exist. */
+  /** The resource name of the denied operation. The resource does not necessarily exist. */
   resource?: string;
-  /** The type of that operation's resource: `topic`, `group`, `transactional_id` or `cluster`. */
+  /** The resource type of the denied operation: `topic`, `group`, `transactional_id` or `cluster`. */
   resource_type?: string;
   /** The outcome for each record (`partial-write` of up to 10,000 records). */
   results?: Array<RecordOutcome>;
@@ -1349,25 +1357,25 @@ export type Problem = {
   status: number;
   /** The supported media types or content encodings. */
   supported?: Array<string>;
-  /** Whether all failures are timeouts (`partial-write`). */
+  /** For a partly written produce request (`partial-write`): whether all failures were timeouts. */
   timed_out?: boolean;
-  /** A short title, the same for every occurrence of the code. */
+  /** A short title, which is the same for all errors with this code. */
   title: string;
-  /** The topic. */
+  /** The topic that the error concerns. */
   topic?: string;
-  /** The code as a URI. */
+  /** The error code as a URI. */
   type: string;
 };
 
-/** A rule that the request breaks. */
+/** One validation error in a request. */
 export type ProblemItem = {
-  /** The rule's name, in kebab-case. */
+  /** The name of the validation rule that was violated, such as `out-of-range`. */
   code: string;
-  /** A description of this occurrence. */
+  /** A human-readable message that describes this validation error. */
   detail: string;
-  /** The record's index in the request, counted from 0, if the rule concerns a record. */
+  /** The index of the invalid record in the request, counted from 0, if the error concerns a record. */
   index?: number;
-  /** JSON pointer to the value in the request. */
+  /** The JSON pointer to the invalid value in the request. */
   pointer?: string;
 };
 
@@ -1375,19 +1383,19 @@ export type ProblemItem = {
 export type ProduceRecord = {
   /** The value, as base64. */
   base64?: string;
-  /** Queues deliver the record after this time, in ms; at most the topic's `queue.hold.ms`. It becomes the header `tg-deliver-at`. Other readers get the record at once. */
+  /** How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is stored as the header `tg-deliver-at`. Readers other than queues see the record immediately. */
   delay_ms?: number;
-  /** In place of `delay_ms`: the due time, in ms since 1970-01-01 UTC. */
+  /** An alternative to `delay_ms`: the time at which the record is due, in ms since 1970-01-01 UTC. */
   deliver_at?: number;
   /** The headers, in order. A name can occur more than once. */
   headers?: Array<RecordHeader>;
-  /** The key, as text. A record without this field has no key; an empty text is a key. */
+  /** The key, as text. If this field is absent, the record has no key. An empty string is a valid key. */
   key?: string;
   /** The key, as base64, if it is not UTF-8. */
   key_base64?: string;
   /** The partition. If it is absent, the key determines the partition. */
   partition?: number;
-  /** For queues with the order `priority`; by default 4. The highest goes first. It becomes `tg-priority`. */
+  /** The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default is 4. It is stored as the header `tg-priority`. */
   priority?: number;
   /** The value, as text. */
   text?: string;
@@ -1395,7 +1403,7 @@ export type ProduceRecord = {
   timestamp?: number;
   /** `true`: the record has no value, and compaction removes its key. */
   tombstone?: boolean;
-  /** Queues deliver the record only for this time from its due time on, in ms. It becomes `tg-expires-at`. */
+  /** How long after its due time queues may still deliver the record, in ms. It is stored as the header `tg-expires-at`. */
   ttl_ms?: number;
   /** The value: any JSON, including `null`. Its bytes are stored exactly as received. If `text`, `base64` or `tombstone` is present, `null` counts as absent. */
   value?: unknown;
@@ -1417,15 +1425,15 @@ export type ProduceResponse = {
 
 /** The position of a written record. */
 export type ProduceResult = {
-  /** The record's offset. Absent for a duplicate whose offsets the partition no longer stores. */
+  /** The record's offset. Absent for a deduplicated retry whose original offsets the partition no longer remembers. */
   offset?: number;
   /** The record's partition. */
   partition: number;
-  /** The record's timestamp, in ms since 1970-01-01 UTC. Absent without `offset`, and for a duplicate whose record was deleted. */
+  /** The record's timestamp, in ms since 1970-01-01 UTC. Absent if `offset` is absent, and for a deduplicated retry whose original record was deleted. */
   timestamp?: number;
 };
 
-/** The result of one part of a transaction. */
+/** The offsets written for one entry of a transaction's `produce` list. */
 export type ProducedPart = {
   /** One result for each record, in the order of the request. */
   results: Array<ProduceResult>;
@@ -1435,27 +1443,27 @@ export type ProducedPart = {
 
 /** A producer's id and epoch. */
 export type Producer = {
-  /** The epoch for the producer's requests: 0 without a name, at least 32768 with a name. */
+  /** The epoch to send with the producer's requests: 0 for an unnamed producer, at least 32768 for a named one. */
   epoch: number;
   /** The producer's name, if it has one. */
   name?: string;
-  /** The producer id, which stored batches contain. */
+  /** The producer id, which goes in the header of each record batch. */
   producer_id: number;
 };
 
-/** A name that `bindProducer` has bound. */
+/** A producer name to which `bindProducer` has assigned a producer id. */
 export type ProducerName = {
-  /** Its current epoch. */
+  /** The producer's current epoch. */
   epoch: number;
-  /** The name. */
+  /** The producer's name. */
   name: string;
-  /** Its user; `User:ANONYMOUS` if it was bound without accounts. */
+  /** The user that owns the producer name; `User:ANONYMOUS` if the name got its producer id while authentication was disabled. */
   principal: string;
 };
 
 /** A page of producer names. */
 export type ProducerNamePage = {
-  /** The names of this page. Those of one user are in alphabetical order. */
+  /** The names in this page. Each user's names are in alphabetical order. */
   items: Array<ProducerName>;
   /** The token for the next page; absent on the last page. */
   next_page_token?: string;
@@ -1467,7 +1475,7 @@ export type ProposedMove = {
   from: Array<number>;
   /** The partition, counted from 0. */
   partition: number;
-  /** The size of the leader's log, which each new replica copies. Absent if no leader answers. */
+  /** The size of the leader's log, which each new replica copies. Absent if no leader responds. */
   size_bytes?: number;
   /** The replicas after the move, the preferred leader first. */
   to: Array<number>;
@@ -1475,124 +1483,124 @@ export type ProposedMove = {
   topic: string;
 };
 
-/** An endpoint to which the queue sends its records, signed as Standard Webhooks. It is always replaced as a whole, and needs `alter_configs` on the queue. */
+/** An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the whole object. Setting it requires `alter_configs` on the queue. */
 export type PushRequest = {
-  /** Maximum number of requests at a time. */
+  /** Maximum number of concurrent requests to the push endpoint. */
   concurrency?: number;
-  /** `json`: the records as JSON. `raw`: the value of one record as it is. */
+  /** The request body: `json` sends the records as JSON, and `raw` sends one record's value unchanged. */
   format?: string;
-  /** Maximum number of records in a request. */
+  /** Maximum number of records in one push request. */
   max_records?: number;
-  /** The time for one request, in ms. */
+  /** The timeout for one push request, in ms. */
   timeout_ms?: number;
-  /** An `https` URL with a public address, or any in the cluster's `push.allowed.networks`. */
+  /** An `https` URL with a public address, or any URL whose address is in the cluster's `push.allowed.networks`. */
   url: string;
 };
 
-/** One request to an endpoint. */
+/** The result of one request to a queue's push (webhook) endpoint. */
 export type PushResult = {
-  /** How long it has taken, in ms. */
+  /** How long the request took, in ms. */
   duration_ms: number;
-  /** Why there was no answer. */
+  /** The error, if the push endpoint did not respond. */
   error?: string;
-  /** Its `webhook-id`. */
+  /** The request's `webhook-id` header. */
   id: string;
-  /** The number of its records. */
+  /** The number of records in the request. */
   records: number;
-  /** The status of the answer. */
+  /** The HTTP status of the response. */
   status?: number;
-  /** When it has begun, in ms since 1970-01-01 UTC. */
+  /** When the request started, in ms since 1970-01-01 UTC. */
   time: number;
 };
 
-/** The settings of a user. A missing field stays as it is. */
+/** A user's settings. Omitted fields keep their values. */
 export type PutUser = {
-  /** Its groups. */
+  /** The groups that the user belongs to. */
   groups?: Array<string>;
-  /** Its password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that the old one has minted, but no key. */
+  /** The password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that were created with the old password. API keys stay valid. */
   password?: string;
 };
 
-/** How long a record waits after a failure. */
+/** How long a record waits before it is retried after a failure. */
 export type QueueBackoff = {
-  /** Each further failure multiplies the time by this. */
+  /** Each further failure multiplies the delay by this factor. */
   factor: number;
-  /** The time after the first failure, in ms. */
+  /** The delay after the first failure, in ms. */
   first_ms: number;
-  /** The longest time, in ms. */
+  /** The maximum delay, in ms. */
   max_ms: number;
 };
 
-/** A queue. The fields up to `push` have the meanings of its request. */
+/** A queue's settings and statistics. The settings have the same meaning as in the request that creates a queue. */
 export type QueueDetail = {
   backoff: QueueBackoff;
-  /** The time of its creation, in ms since 1970-01-01 UTC. */
+  /** When the queue was created, in ms since 1970-01-01 UTC. */
   created_at: number;
-  /** True if its pushes and dead letters have stopped, because the credential that set them up has ended. */
+  /** True if pushes and dead-lettering have stopped because the credential that set them up is no longer valid. */
   credential_ended?: boolean;
-  /** The topic for its dead letters; empty if they are only counted. */
+  /** The dead-letter topic; empty if dead letters are only counted. */
   dead_letter_topic: string;
-  /** The expression that chooses its records. */
+  /** The CEL expression that selects the queue's records. */
   filter?: string;
-  /** The time that a worker has for a record, in ms. */
+  /** How long a worker has to process a record before its lease expires, in ms. */
   lease_ms: number;
-  /** The failures after which a record becomes a dead letter; -1 for no limit. */
+  /** The number of failed deliveries after which a record is dead-lettered; -1 for no limit. */
   max_deliveries: number;
   /** The queue's name. */
   name: string;
-  /** `count` or `dead_letter`. */
+  /** What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them. */
   on_expiry: string;
-  /** `none`, `key` or `priority`. */
+  /** The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest priority first). */
   order: string;
-  /** Whether it delivers nothing. */
+  /** Whether delivery is paused. */
   paused: boolean;
   push?: QueuePush;
-  /** The user whose rights its dead letters and pushes need. Absent without accounts, and unless the caller has `describe_configs` on the queue. */
+  /** The user whose permissions apply to the queue's dead letters and pushes. Absent if authentication is disabled, or if the caller lacks `describe_configs` on the queue. */
   runs_as?: string;
-  /** The secret that signs its pushes, in the response that has made it. It is never shown again. */
+  /** The secret that signs the queue's pushes. It is returned only by the request that generated it. */
   signing_secret?: string;
   status?: QueueStatus;
-  /** The topics that it reads, without those that the caller may not describe. */
+  /** The topics that the queue reads. Topics that the caller may not describe are omitted. */
   topics: Array<string>;
 };
 
-/** A key with open records, and the first of them. */
+/** A record key with a backlog in the queue, and the delivery state of the first record in that backlog. */
 export type QueueKey = {
-  /** What a worker has said last. */
+  /** The last error that a worker reported for the key's first record. */
   error?: string;
-  /** How often that has failed. */
+  /** How many times the key's first record has failed. */
   failures: number;
-  /** The start of the key. Bytes that are not UTF-8 are replaced. */
+  /** The record key as text, truncated if it is long. Bytes that are not UTF-8 are replaced. */
   key: string;
-  /** The number of its open records. */
+  /** The number of unfinished records with this key. */
   records: number;
-  /** The state of the first one. */
+  /** The state of the key's first record. */
   state: string;
   /** The topic. */
   topic: string;
 };
 
-/** Consecutive offsets. */
+/** A range of consecutive offsets. */
 export type QueueOffsetRange = {
-  /** The one after the last. */
+  /** The end of the range, exclusive. */
   end: number;
-  /** The first one. */
+  /** The first offset of the range. */
   start: number;
 };
 
-/** Some queues. */
+/** A page of queues. */
 export type QueuePage = {
-  /** The queues, by name. */
+  /** The queues, ordered by name. */
   items: Array<QueueDetail>;
-  /** Absent on the last page. */
+  /** The token for the next page. Absent on the last page. */
   next_page_token?: string;
 };
 
-/** Where a queue is in a partition. */
+/** A queue's position in one partition. */
 export type QueuePartitionPosition = {
-  /** All records from this offset on are unread. */
+  /** The first offset that the queue has not read yet. */
   next_offset: number;
-  /** The earlier offsets that are not finished, ascending. */
+  /** The offset ranges below `next_offset` that the queue has read but not finished processing, in ascending order. */
   open: Array<QueueOffsetRange>;
   /** The partition. */
   partition: number;
@@ -1600,41 +1608,41 @@ export type QueuePartitionPosition = {
   topic: string;
 };
 
-/** The positions of a queue. */
+/** A queue's progress in each partition. */
 export type QueuePositions = {
-  /** One for each partition that the caller may describe, also for that of the dead letters. */
+  /** One position for each partition that the caller may describe, including the dead-letter partition. */
   positions: Array<QueuePartitionPosition>;
 };
 
-/** The endpoint of a queue. */
+/** The webhook endpoint to which a queue pushes its records. */
 export type QueuePush = {
-  /** Maximum number of requests at a time. */
+  /** Maximum number of concurrent requests to the push endpoint. */
   concurrency: number;
-  /** `json` or `raw`. */
+  /** The body of a push request: `json` sends the records as JSON, and `raw` sends one record's value unchanged. */
   format: string;
-  /** Maximum number of records in a request. */
+  /** Maximum number of records in one push request. */
   max_records: number;
-  /** The time for one request, in ms. */
+  /** The timeout for one push request, in ms. */
   timeout_ms: number;
-  /** The URL. Its path can contain a secret, so it is cut short unless the caller has `describe_configs`. */
+  /** The URL. Its path can contain a secret, so it is truncated unless the caller has `describe_configs`. */
   url: string;
 };
 
-/** In `getQueue`: how the pushes fare. It begins anew when the queue changes, or its coordinator moves. */
+/** Only in `getQueue`: the status of the queue's pushes. It is reset when the queue is changed or its coordinator moves. */
 export type QueuePushStatus = {
-  /** The last 100 requests, the newest first. */
+  /** The results of the last 100 push requests, newest first. */
   attempts: Array<PushResult>;
-  /** Whether the endpoint is taken for down, so that it gets only probes. */
+  /** Whether the circuit breaker is open: the endpoint is considered down and receives only probes. */
   breaker_open: boolean;
-  /** The number of requests that may be under way. */
+  /** The current limit on concurrent requests to the push endpoint. */
   window: number;
 };
 
-/** Where a queue goes on in a partition. */
+/** The position at which a queue resumes in one partition. */
 export type QueueSeekPosition = {
-  /** All records from this offset on are unread. */
+  /** The first offset that the queue has not read yet. */
   next_offset: number;
-  /** The earlier offsets that are delivered too, ascending. */
+  /** The offsets below `next_offset` that are also to be delivered, in ascending order. */
   open?: Array<QueueSeekRange>;
   /** The partition. */
   partition: number;
@@ -1642,61 +1650,61 @@ export type QueueSeekPosition = {
   topic: string;
 };
 
-/** Consecutive offsets that are delivered. */
+/** A range of consecutive offsets to deliver. */
 export type QueueSeekRange = {
-  /** The one after the last. */
+  /** The end of the range, exclusive. */
   end: number;
-  /** The first one. */
+  /** The first offset of the range. */
   start: number;
 };
 
-/** The settings of a queue. A new queue needs `topics`. In a change, each field that is left out stays as it is. */
+/** The settings of a queue. A new queue requires `topics`. In an update, omitted fields keep their values. */
 export type QueueSettingsRequest = {
   backoff?: BackoffRequest;
-  /** The topic for its dead letters, which is created if it is missing; by default `<queue>.dlq`. With an empty text, dead records are only counted. */
+  /** The dead-letter topic, which is created if it does not exist. The default is `<queue>.dlq`. With an empty string, dead letters are only counted. */
   dead_letter_topic?: string;
-  /** Only records for which this CEL expression is true, such as `value.total > 100`. It cannot be changed. */
+  /** Deliver only records for which this CEL expression is true, such as `value.total > 100`. Cannot be changed later. */
   filter?: string;
-  /** Where it begins in the topics that are added: `earliest` or `latest`. */
+  /** Where the queue starts reading newly added topics: `earliest` or `latest`. */
   from?: string;
-  /** In place of `from`: at the first record with at least this timestamp, in ms since 1970-01-01 UTC. */
+  /** An alternative to `from`: start at the first record with at least this timestamp, in ms since 1970-01-01 UTC. */
   from_timestamp?: number;
-  /** The time that a worker has for a record, in ms. */
+  /** How long a worker has to process a record before its lease expires, in ms. */
   lease_ms?: number;
-  /** After so many failures, a record becomes a dead letter. With -1 it is tried for ever. */
+  /** The number of failed deliveries after which a record is dead-lettered. With -1, it is retried indefinitely. */
   max_deliveries?: number;
-  /** What becomes of expired records: `count`, or `dead_letter`. */
+  /** What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them. */
   on_expiry?: string;
-  /** `none`; `key`: the records of a key one after the other; `priority`: the highest first. It cannot be changed. */
+  /** The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest priority first). Cannot be changed later. */
   order?: string;
-  /** A paused queue reads and delivers no records. Leases go on, and can be settled. */
+  /** Whether the queue is paused. A paused queue neither reads nor delivers records. Existing leases keep running, and workers can still acknowledge their records. */
   paused?: boolean;
   push?: PushRequest;
-  /** The user whose rights its dead letters and pushes need, such as `User:shop`. Another user than the caller needs `alter` on the cluster. It is not compared with an existing queue. */
+  /** The user as whom the queue writes dead letters and pushes records, such as `User:shop`. Naming a user other than the caller requires `alter` on the cluster. This field is ignored when a create request checks whether an existing queue has the same settings. */
   runs_as?: string;
-  /** The topics that it reads. The open records of a topic that is taken out are skipped. */
+  /** The topics that the queue reads. If a topic is removed from the list, its unfinished records are skipped. */
   topics?: Array<string>;
 };
 
-/** One part of the state of a queue. */
+/** One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per part. */
 export type QueueSnapshotPart = {
-  /** Opaque text for `importQueue`, of at most 512 KiB. */
+  /** This part of the encoded snapshot: opaque text of at most 512 KiB, to be passed to `importQueue`. */
   data: string;
   /** The number of parts of the snapshot. */
   part_count: number;
   /** Identifies the snapshot in the requests for its other parts. */
   snapshot_id: number;
-  /** In part 0, the partitions of the snapshot that the caller may describe. */
+  /** The partitions that the snapshot covers and that the caller may describe. Listed only in the first part (part 0). */
   sources: Array<QueueSnapshotSource>;
 };
 
-/** A partition in the snapshot of a queue. */
+/** A partition for which a queue's snapshot holds delivery state. */
 export type QueueSnapshotSource = {
   /** Whether the queue writes its dead letters to this partition, or has done so earlier. */
   dead_letters: boolean;
-  /** The lowest offset that is open or unread. It is missing if there is none. */
+  /** The lowest offset in this partition that the queue still has to read or finish processing. Absent if there is none. */
   first_unfinished_offset?: number;
-  /** Identifies the partition in the snapshot. */
+  /** The number by which the snapshot's encoded data refers to this partition. */
   index: number;
   /** The partition. */
   partition: number;
@@ -1704,57 +1712,57 @@ export type QueueSnapshotSource = {
   topic: string;
 };
 
-/** Why a part of a queue's work has stopped. */
+/** A problem that keeps a queue from reading, pushing or dead-lettering records. */
 export type QueueStall = {
-  /** `limit`, `state`, `scan`, `dead-letters` or `push`. */
+  /** Why the queue has stalled: `limit` (it has reached a limit), `state` (its stored state cannot be read), `scan` (a partition cannot be read), `dead-letters` (dead letters cannot be written) or `push` (records cannot be pushed to the endpoint). */
   cause: string;
-  /** A sentence. */
+  /** A human-readable explanation. */
   detail: string;
 };
 
-/** How far a queue is. It is absent after a change, and in a list if the coordinator has not answered. */
+/** A queue's statistics. Absent in the response to an update, and in a list if the coordinator did not respond. */
 export type QueueStatus = {
-  /** The dead letters that are neither redriven nor discarded. */
+  /** The number of records that are blocked by an earlier record with the same key. */
+  blocked: number;
+  /** The number of dead letters that have been neither redriven (sent back for delivery) nor discarded. */
   dead: number;
-  /** The records whose dead letters are being written. */
+  /** The number of records that are being copied to the dead-letter topic. */
   dead_lettering: number;
-  /** The records that workers have. */
+  /** The number of records that are waiting for their due time or their backoff. */
+  delayed: number;
+  /** The number of records that are leased to workers. */
   leased: number;
-  /** In `getQueue`: the keys with the most open records. Empty unless the caller may receive records. */
+  /** The record keys with the largest backlogs. Returned only by `getQueue`, and empty unless the caller may receive records. */
   longest_keys?: Array<QueueKey>;
-  /** The age of the next ready record in seconds, by its timestamp or its due time. Absent if none is ready. */
+  /** The age of the next ready record in seconds, based on its timestamp or its due time. Absent if none is ready. */
   oldest_ready_seconds?: number;
   push?: QueuePushStatus;
-  /** The records that a worker can get now: with the order `key`, one for each free key. */
+  /** The number of records that a worker can receive now. If the queue delivers in key order, at most one record per key is counted. */
   ready: number;
-  /** The number of Kafka's share consumers. */
+  /** The number of Kafka share consumers that read this queue. */
   share_consumers: number;
-  /** What has stopped. No record is dropped for it. */
+  /** The problems that currently keep the queue from reading, pushing or dead-lettering records. They never cause records to be dropped. */
   stalls: Array<QueueStall>;
-  /** The records that wait for their due time or their backoff. */
-  delayed: number;
   totals: QueueTotals;
-  /** The offsets that it has not read yet, also those that its filter will leave out. */
+  /** The number of offsets that the queue has not read yet, including records that its filter will skip. */
   unread: number;
-  /** The records behind another one of their key. */
-  blocked: number;
-  /** The receives that wait for a record. */
+  /** The number of receive requests that are waiting for a record. */
   waiting_workers: number;
 };
 
-/** The records that have ended since the queue was created. */
+/** The number of records that the queue has finished since it was created, by outcome. */
 export type QueueTotals = {
-  /** A worker has done them. */
+  /** Records that a worker acknowledged. */
   acknowledged: number;
-  /** Compaction has removed them before their delivery. */
+  /** Records that compaction removed before they were delivered. */
   compacted: number;
-  /** They have become dead letters. */
+  /** Records that were dead-lettered. */
   dead: number;
-  /** They have expired. */
+  /** Records that expired. */
   expired: number;
-  /** Their topic has deleted them before they were finished. A dead letter reports each range. */
+  /** Records that were deleted from their topic before they were finished. A dead letter reports each lost range. */
   lost: number;
-  /** They were open at a seek. */
+  /** Records that were still awaiting delivery or acknowledgement when a seek moved the queue. */
   skipped: number;
 };
 
@@ -1762,19 +1770,19 @@ export type QueueTotals = {
 export type QueuedRecord = {
   /** The value, as base64. */
   base64?: string;
-  /** In a look at dead letters: its offset in the dead-letter topic, for a redrive or a discard. */
+  /** When peeking at dead letters: the offset in the dead-letter topic, which is used to redrive or discard the record. */
   dead_letter_offset?: number;
-  /** In a delivery: one more than the record's failures. */
+  /** In a delivery: the attempt number, which is the record's failure count plus one. */
   delivery?: number;
-  /** In a look at timed records: the end of its delay or backoff, in ms since 1970-01-01 UTC. */
+  /** When peeking at delayed records: the end of the delay or backoff, in ms since 1970-01-01 UTC. */
   due_at?: number;
-  /** In a look at open records: what a worker has said last. */
+  /** When peeking at unfinished records: the last error that a worker reported. */
   error?: string;
-  /** In a look at open records: how often it has failed. */
+  /** When peeking at unfinished records: the number of failed deliveries. */
   failures?: number;
   /** The headers, in order. */
   headers?: Array<FetchedHeader>;
-  /** The same in each delivery of the record by this queue. A worker can recognise a repeated delivery by it. */
+  /** The record's id, which is the same in every delivery from this queue. Workers can use it to detect redeliveries. */
   id: string;
   /** The key, as text. */
   key?: string;
@@ -1785,9 +1793,9 @@ export type QueuedRecord = {
   omitted?: OmittedRecord;
   /** The record's partition. */
   partition: number;
-  /** In a delivery: what the worker answers with, through any node. */
+  /** The token with which the worker acknowledges this record, through any node. Present only in a delivery. */
   receipt?: string;
-  /** In a look: `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`. */
+  /** When peeking: the record's state, which is `ready`, `blocked`, `delayed`, `leased`, `dead_lettering` or `dead`. */
   state?: string;
   /** The value, as text. */
   text?: string;
@@ -1799,13 +1807,13 @@ export type QueuedRecord = {
   topic: string;
   /** The value, if it is JSON: exactly the bytes that were produced. */
   value?: unknown;
-  /** In a look at leased records: the name of its worker. */
+  /** When peeking at leased records: the name of the worker that holds the lease. */
   worker?: string;
 };
 
 /** The metadata quorum, as one node sees it. */
 export type QuorumDetail = {
-  /** The active controller. Absent if this node has not heard from it recently, or is a leader that no majority answers. */
+  /** The active controller. Absent if this node has not heard from it recently, or if this node is the leader but cannot reach a majority. */
   controller?: number;
   /** The voters and the learners, ordered by id. */
   members: Array<QuorumMember>;
@@ -1815,36 +1823,36 @@ export type QuorumDetail = {
   metadata_hash: string;
   /** The index of the last metadata log entry that this node has applied. */
   metadata_version: number;
-  /** The node that answers. */
+  /** The id of the responding node. */
   node_id: number;
-  /** Its role: `leader`, `follower`, `candidate`, `learner` or `stopped`. */
+  /** The responding node's Raft role: `leader`, `follower`, `candidate`, `learner` or `stopped`. */
   role: string;
-  /** The Raft term. It rises with each election. */
+  /** The Raft term, which increases with each election. */
   term: number;
 };
 
 /** A member of the metadata quorum. */
 export type QuorumMember = {
-  /** The last metadata log entry that it is known to have. Only the leader knows this. */
+  /** The last metadata log entry that the node is known to have. Only the leader reports this. */
   matched_version?: number;
   /** The node's id. */
   node_id: number;
-  /** Its address for other nodes, if it has a peer listener. */
+  /** The address at which other nodes reach this node, if it has a peer listener. */
   peer_address?: string;
-  /** Whether it votes. A learner only receives the metadata. */
+  /** Whether the node is a voter. Otherwise it is a learner, which only receives the metadata. */
   voter: boolean;
 };
 
-/** The limits of a user, for all its credentials together. */
+/** A user's rate limits, which apply to all of the user's credentials combined. */
 export type Quota = {
-  /** `User:NAME`, or `User:*` for each user that has no quota of its own and is no super user. */
+  /** `User:NAME`, or `User:*` for the default, which applies to each user without a quota except super users. */
   principal: string;
   rate: Rate;
 };
 
-/** The limits of a user. */
+/** A user's quota (rate limits). */
 export type QuotaDetail = {
-  /** `User:NAME`, or `User:*` for the default. */
+  /** The user that the quota applies to: `User:NAME`, or `User:*` for the default quota. */
   principal: string;
   rate: RateDetail;
 };
@@ -1855,27 +1863,27 @@ export type QuotaList = {
   items: Array<QuotaDetail>;
 };
 
-/** Limits on each node. A missing field is no limit. Each rate allows a burst of one second. */
+/** Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one second. */
 export type Rate = {
-  /** Bytes of request bodies in a second. */
+  /** Bytes of request bodies per second. */
   bytes_in_per_second?: number;
-  /** Bytes of response bodies in a second. */
+  /** Bytes of response bodies per second. */
   bytes_out_per_second?: number;
-  /** Requests, streams and sockets at a time. */
+  /** Maximum number of concurrent requests, streams and sockets. */
   in_flight?: number;
-  /** Requests in a second. A frame that produces, subscribes, joins, seeks or is part of a transaction counts. */
+  /** Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part of a transaction. */
   requests_per_second?: number;
 };
 
-/** Limits on each node. A missing field is no limit. Each rate allows a burst of one second. */
+/** Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one second. */
 export type RateDetail = {
-  /** Bytes of request bodies in a second. */
+  /** Bytes of request bodies per second. */
   bytes_in_per_second?: number;
-  /** Bytes of response bodies in a second. */
+  /** Bytes of response bodies per second. */
   bytes_out_per_second?: number;
-  /** Requests, streams and sockets at a time. */
+  /** Maximum number of concurrent requests, streams and sockets. */
   in_flight?: number;
-  /** Requests in a second. A frame that produces, subscribes, joins, seeks or is part of a transaction counts. */
+  /** Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part of a transaction. */
   requests_per_second?: number;
 };
 
@@ -1889,59 +1897,59 @@ export type ReassignmentDetail = {
   reassignment_id: number;
   /** `running`, `completed` or `cancelled`. */
   state: string;
-  /** The limit for copying, if there is one. */
+  /** The replication throttle, if there is one. */
   throttle_bytes_per_second?: number;
 };
 
-/** What a plan is to achieve. */
+/** A request for a reassignment plan: which topics to balance across which brokers. */
 export type ReassignmentGoal = {
-  /** Partitions with fewer replicas get this number. All others keep their number. */
+  /** Partitions with fewer replicas are raised to this replication factor. Other partitions keep theirs. */
   min_replication_factor?: number;
   /** The ids of the brokers that get the replicas. The default is all brokers that are online and not drained. */
   nodes?: Array<number>;
-  /** The topics to spread. Each needs the right `describe`. The default is all topics that the caller may describe, internal ones included. */
+  /** The topics to spread. The caller needs the `describe` permission on each. The default is all topics that the caller may describe, including internal topics. */
   topics?: Array<string>;
 };
 
-/** Reassignments. */
+/** A list of reassignments. */
 export type ReassignmentList = {
   /** The reassignments, ordered by id. */
   items: Array<ReassignmentDetail>;
 };
 
-/** The moves that achieve a goal. */
+/** A proposed reassignment: the partition moves that would balance the requested topics. */
 export type ReassignmentPlan = {
-  /** The partitions whose replicas would change, if only in their order. Topics are ordered as in the request, or else by name. */
+  /** The partitions whose replicas or replica order would change. Topics are ordered as in the request, or by name if the request lists none. */
   partitions: Array<ProposedMove>;
 };
 
 /** A worker's request for records. The body can be left out. */
 export type ReceiveRecords = {
-  /** Receipts to acknowledge first. This saves a request and a write. */
+  /** The receipts of earlier records to acknowledge before receiving more. This saves a request and a write. */
   ack?: Array<string>;
-  /** The shape of the values, as in `fetchRecords`. */
+  /** How values are represented, as in `fetchRecords`. */
   encoding?: string;
-  /** The length of the lease in ms, in place of the queue's. */
+  /** The lease duration in ms. Overrides the queue's setting. */
   lease_ms?: number;
-  /** Maximum size of their keys, values and headers, in bytes. The first record is returned even if it is larger. */
+  /** Maximum total size of the records' keys, values and headers, in bytes. The first record is returned even if it is larger. */
   max_bytes?: number;
   /** Maximum number of records. */
   max_records?: number;
   /** Maximum time to wait for a record, in ms. */
   max_wait_ms?: number;
-  /** With the order `key`: maximum number of records of one key. They have to be settled in their order. */
+  /** For queues whose order is `key`: the maximum number of records with the same key to return. They must be acknowledged in order. */
   per_key?: number;
-  /** The worker's name, which operators see with its records. */
+  /** The worker's name, which is shown to operators with the records that it has leased. */
   worker?: string;
 };
 
-/** Records under one lease. */
+/** Records that are leased to the worker. */
 export type ReceivedRecords = {
-  /** The length of their lease, in ms. */
+  /** The duration of the records' lease, in ms. */
   lease_ms: number;
-  /** The records; none if none was ready in time. Those of a key are in their order. */
+  /** The records; empty if none became ready in time. Records with the same key are in order. */
   records: Array<QueuedRecord>;
-  /** One for each receipt of `ack`. */
+  /** The result of each acknowledgement that was sent along in the request's `ack` field. */
   results: Array<AckResult>;
 };
 
@@ -1963,21 +1971,21 @@ export type RecordOutcome = {
   offset?: number;
   /** The record's partition. */
   partition: number;
-  /** `committed`, `not_written`, or `unknown`. */
+  /** Whether the record was written: `committed`, `not_written`, or `unknown`. */
   state: string;
 };
 
-/** A record that can never succeed. */
+/** A rejection: this queue record can never be processed, so it becomes a dead letter without further retries. */
 export type RejectItem = {
-  /** The reason. The dead letter has the first 128 bytes. */
+  /** Why the record was rejected. The first 128 bytes are stored with the dead letter. */
   error?: string;
-  /** The receipt of the delivery. */
+  /** The receipt that came with the queue record, which identifies this delivery. */
   receipt: string;
 };
 
-/** The records that a partition lacks between its start and its end. */
+/** The records that are missing between a partition's start and its end. */
 export type RemovedRecords = {
-  /** Records that were deleted before a backup has copied them, ascending. */
+  /** Ranges of records that were deleted before a backup copied them, in ascending order. */
   holes: Array<HistoryHole>;
   /** The partition. */
   partition: number;
@@ -1985,94 +1993,94 @@ export type RemovedRecords = {
   tombstone_horizon: number;
 };
 
-/** The node that replaces a lost one. */
+/** A request to replace a node whose data directory is lost. */
 export type ReplaceNode = {
-  /** The address of its peer listener, as `host:port`. By default that of the lost node. */
+  /** The address of the replacement's peer listener, as `host:port`. The default is the lost node's address. */
   peer_address?: string;
 };
 
-/** Where a group continues: exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset outside a partition becomes the partition's nearest end. */
+/** The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset that is out of range is clamped to the start or the end of the partition. */
 export type ResetOffsets = {
-  /** At the `earliest` record, or at the end (`latest`). */
+  /** Reset to the `earliest` record, or to the end (`latest`). */
   at?: string;
-  /** Whether to return only the plan. */
+  /** Whether to only compute and return the new offsets, without committing them. */
   dry_run?: boolean;
-  /** At this offset. */
+  /** Reset to this offset. */
   offset?: number;
-  /** This number of offsets later; earlier if it is negative. */
+  /** Move forward by this number of offsets, or backward if it is negative. */
   shift_by?: number;
-  /** This number of records before the end. */
+  /** Reset to this number of records before the end. */
   tail?: number;
-  /** At the first record with at least this timestamp, in ms since 1970-01-01 UTC; at the end if there is none. */
+  /** Reset to the first record with at least this timestamp, in ms since 1970-01-01 UTC, or to the end if there is no such record. */
   timestamp?: number;
-  /** The topics. The default is all topics for which the group has offsets. */
+  /** The topics whose offsets are reset. The default is all topics for which the group has offsets. */
   topics?: Array<string>;
 };
 
-/** The offsets of a group before and after a reset. */
+/** A group's offsets before and after a reset. */
 export type ResetPlan = {
   /** Whether the new offsets are committed. */
   applied: boolean;
-  /** The changes. `commitOffsets` accepts this list. */
+  /** The old and new offset of each partition. To apply the reset, send this list to `commitOffsets`. */
   offsets: Array<PlannedOffset>;
 };
 
-/** What has stopped together with a credential. */
+/** The queues and transactions that were affected by revoking a credential. */
 export type Revocation = {
-  /** The transactions that were open, and are aborted. Absent if a coordinator has not answered in time; its transactions are aborted all the same. */
+  /** The open transactions that were aborted. Absent if a coordinator did not respond in time; its transactions are still aborted. */
   aborted_transactions?: Array<string>;
-  /** The queues whose pushes and dead letters wait until a caller sets `push` or `dead_letter_topic` again. */
+  /** The queues that stopped pushing and dead-lettering because they used the revoked credential. To resume a queue, set its `push` or `dead_letter_topic` again. */
   stalled_queues: Array<string>;
 };
 
-/** What a token is limited to. It may do only what the ACLs of its principal allow as well. */
+/** Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal. */
 export type ScopeDetail = {
-  /** Operations, as in ACLs. Each implies `describe`. */
+  /** The ACL operations that the token may perform. Each one also allows `describe`. */
   actions: Array<string>;
-  /** Whether the actions apply to the cluster. */
+  /** Whether the token may also perform its `actions` on the cluster resource. */
   cluster?: boolean;
   /** The token reads only records for which this CEL expression is true. */
   filter?: string;
-  /** The groups; by default none. */
+  /** The consumer groups that the token may access; by default none. */
   groups?: Array<PatternDetail>;
-  /** The topics; by default none. */
+  /** The topics that the token may access; by default none. */
   topics?: Array<PatternDetail>;
-  /** The transactional ids; by default none. */
+  /** The transactional ids that the token may use; by default none. */
   transactional_ids?: Array<PatternDetail>;
   writes?: WritesDetail;
 };
 
 /** Matching records, and the progress of the search. */
 export type SearchPage = {
-  /** The number of those for which `filter` had no result. They do not match. */
+  /** The number of records for which evaluating `filter` caused an error. They count as not matching. */
   filter_errors: number;
   /** The partition of `key`. Present with `key_partition_only`. */
   key_partition?: number;
-  /** The offsets that are not searched yet. Empty at the `end`. */
+  /** The offset ranges still to search. Empty if `stopped_by` is `end`. */
   ranges: Array<UnsearchedRange>;
-  /** The records. Those of a partition are ordered by offset. The partitions are merged by timestamp. */
+  /** The records, in offset order within each partition. Partitions are merged by timestamp. */
   records: Array<FetchedRecord>;
-  /** The number of records that this answer covers, matching or not. */
+  /** The number of records that this response covers, whether or not they match. */
   scanned_records: number;
-  /** `end` if all offsets are searched, `limit` if the answer is full, or `budget` if its time is over. */
+  /** Why the search stopped: `end` if all offsets were searched, `limit` if the response is full, or `budget` if the time limit was reached. */
   stopped_by: string;
 };
 
 /** The offsets to search in a partition. */
 export type SearchRange = {
-  /** The first offset. The default is the earliest. */
+  /** The first offset to search. The default is the earliest. */
   from_offset?: number;
   /** The partition. */
   partition: number;
-  /** The offset after the last one. The default is the end of the readable records. */
+  /** The offset at which the search ends (exclusive). The default is the end of the readable records. */
   to_offset?: number;
 };
 
 /** What to search for. All given conditions must hold. */
 export type SearchTopic = {
-  /** Only records whose key, value or header values contain this text, in any case. */
+  /** Only records whose key, value or header values contain this text, ignoring case. */
   contains?: string;
-  /** The shape of the values, as in `fetchRecords`. */
+  /** How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`. */
   encoding?: string;
   /** Only records for which this CEL expression is true, such as `value.total > 100`. */
   filter?: string;
@@ -2084,25 +2092,25 @@ export type SearchTopic = {
   isolation?: string;
   /** Only records with this key. */
   key?: string;
-  /** Whether only the partition that the node chooses for `key` is searched. The search then misses records whose producer chose the partition, and records from before partitions were added. */
+  /** Whether to search only the partition that `key` maps to. The search then misses records whose producer chose the partition, and records written before partitions were added. */
   key_partition_only?: boolean;
-  /** Only records whose key begins with this text. */
+  /** Only records whose key starts with this text. */
   key_prefix?: string;
-  /** A record whose key, value and headers are larger is returned as `omitted`. The default is no limit. */
+  /** A record whose key, value and headers exceed this many bytes is returned as a stub with the field `omitted`. The default is no limit. */
   max_record_bytes?: number;
-  /** Maximum number of records in the answer. It also ends after 4 MiB. */
+  /** Maximum number of records in the response. The response also ends after 4 MiB. */
   max_records?: number;
   /** Which records come first: the `oldest` (the default) or the `newest`. */
   order?: string;
-  /** The partitions and their offsets. The default is all. To continue a search, send the `ranges` of its last answer. */
+  /** The partitions and offset ranges to search; by default the whole topic. To continue a search, send the `ranges` from its last response. */
   ranges?: Array<SearchRange>;
-  /** Whether to leave out the records whose header `tg-expires-at` has passed. */
+  /** Whether to skip records whose `tg-expires-at` header is in the past. */
   skip_expired?: boolean;
   /** Only records with a timestamp before this one. */
   to_timestamp?: number;
 };
 
-/** Where a member goes on in a partition. */
+/** The offset from which a member continues in a partition. */
 export type SeekPosition = {
   /** The offset of the next record. */
   next_offset: number;
@@ -2112,85 +2120,85 @@ export type SeekPosition = {
   topic: string;
 };
 
-/** Where a queue goes on: exactly one of `to`, `timestamp` and `positions`. */
+/** The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`. */
 export type SeekQueue = {
-  /** In these partitions, as `getQueuePositions` returns them. Finished dead letters are discarded. */
+  /** Seek to these positions, in the format that `getQueuePositions` returns. Dead letters that the positions mark as finished are discarded. */
   positions?: Array<QueueSeekPosition>;
-  /** At the first record with at least this timestamp, in ms since 1970-01-01 UTC. */
+  /** Seek to the first record with at least this timestamp, in ms since 1970-01-01 UTC. */
   timestamp?: number;
-  /** `earliest` or `latest`. */
+  /** Seek to the start (`earliest`) or the end (`latest`) of each partition. */
   to?: string;
-  /** With `to` or `timestamp`: only in this topic. */
+  /** With `to` or `timestamp`: seek only in this topic. */
   topic?: string;
 };
 
-/** What has become of delivered records. The verdicts are taken in the order of these fields. */
+/** Acknowledgements for delivered records. They are applied in the order of these fields. */
 export type SettleRecords = {
-  /** The receipts of records that are done. */
+  /** The receipts of successfully processed records. */
   ack?: Array<string>;
-  /** Records that need more time. Their leases run from now on. */
+  /** Records that need more time. Their leases restart now. */
   extend?: Array<ExtendItem>;
-  /** Records that have failed. They return after their backoff, or become dead letters. */
+  /** Records that failed. They are redelivered after their backoff, or become dead letters. */
   nack?: Array<NackItem>;
   /** Records that can never succeed. They become dead letters at once. */
   reject?: Array<RejectItem>;
-  /** The receipts of records that were not touched. They return at once, without a failure. */
+  /** The receipts of unprocessed records. They become available again immediately, and no failure is counted. */
   release?: Array<string>;
 };
 
-/** The results of verdicts. */
+/** The results of the acknowledgements. */
 export type SettledRecords = {
-  /** One for each verdict, in the order in which they were taken. */
+  /** One result for each acknowledgement, in the order in which they were applied. */
   results: Array<AckResult>;
 };
 
-/** The ways to sign in, besides a token. */
+/** The available sign-in methods, in addition to tokens. */
 export type SignInMethods = {
-  /** Whether any user has a password. */
+  /** Whether password sign-in is available, which is the case if any user has a password. */
   password: boolean;
-  /** The OpenID providers that have `auth.jwt.<name>.console.client.id`. */
+  /** The OpenID providers that the web console can sign in with: those for which `auth.jwt.<name>.console.client.id` is set. */
   providers: Array<SignInProvider>;
 };
 
 /** An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it to `createSession`. */
 export type SignInProvider = {
-  /** The id of the console at the provider. */
+  /** The console's client id at the provider. */
   client_id: string;
-  /** Its issuer, which is the base URL of OpenID discovery. */
+  /** The provider's issuer, which is the base URL for OpenID discovery. */
   issuer: string;
-  /** Its name in the configuration. */
+  /** The provider's name in the configuration. */
   name: string;
   /** The scopes to ask for, separated by spaces. */
   scope: string;
 };
 
-/** A new secret. */
+/** A newly generated secret for signing a queue's webhook requests. */
 export type SigningSecret = {
   /** The secret that signs the queue's pushes. It is never shown again. */
   signing_secret: string;
 };
 
-/** A change of a partition that concerns the group. */
+/** A gap in a partition, caused by retention, truncation or compaction. */
 export type SkippedRecords = {
-  /** The offset that was next. */
+  /** The offset that the group would have read next. */
   from_offset: number;
   /** The partition. */
   partition: number;
-  /** `retention`: the records between were deleted unread. `truncation`: the log has lost records that the group has read, and the group goes back. `compaction`: later tombstones were removed unread, and both offsets are equal. Later versions may add reasons. */
+  /** `retention`: the records between the two offsets were deleted before they were read. `truncation`: the log lost records that the group had already read, so the group moves back. `compaction`: later tombstones were removed before they were read, and both offsets are equal. Later versions may add reasons. */
   reason: string;
-  /** The offset at which the group goes on. */
+  /** The offset at which the group continues. */
   to_offset: number;
   /** The topic. */
   topic: string;
 };
 
-/** A written step. No reader gets its records before the commit. */
+/** The response to one write request (step) of an open transaction. Its records become visible only after the commit. */
 export type StepWritten = {
-  /** The result of each part. */
+  /** The offsets written for each entry of the request's `produce` list. */
   produced: Array<ProducedPart>;
 };
 
-/** The result of a stream. */
+/** The result of a streamed produce request. */
 export type StreamResponse = {
   /** Number of written records. */
   committed_records: number;
@@ -2198,9 +2206,9 @@ export type StreamResponse = {
   last: Array<LastOffset>;
 };
 
-/** A ticket. */
+/** A credential that can be put in the URL of a GET request to one path. */
 export type Ticket = {
-  /** The latest time for a request, in ms since 1970-01-01 UTC. */
+  /** When the ticket expires, in ms since 1970-01-01 UTC. */
   expires_at: number;
   /** The value for the query parameter `ticket`. */
   ticket: string;
@@ -2208,25 +2216,25 @@ export type Ticket = {
 
 /** A token or an API key. */
 export type TokenDetail = {
-  /** Whether it may mint tokens. */
+  /** Whether this credential may mint tokens. */
   can_mint: boolean;
-  /** The time of its creation, in ms since 1970-01-01 UTC. */
+  /** When the token was created, in ms since 1970-01-01 UTC. */
   created_at: number;
-  /** Its end, in ms since 1970-01-01 UTC; absent if it has none. */
+  /** When the token expires, in ms since 1970-01-01 UTC. Absent if it never expires. */
   expires_at?: number;
-  /** Its public name. */
+  /** The token's public id. */
   id: string;
-  /** `key`, `token`, or `ticket` for a reusable ticket. The name of a ticket is its path. */
+  /** The kind of credential: `key` (an API key), `token`, or `ticket` (a reusable credential for one URL path, which `name` then shows). */
   kind: string;
-  /** Its label. */
+  /** A human-readable label. */
   name?: string;
-  /** The id of the key or token that has minted it. */
+  /** The id of the key or token that minted this token. */
   parent_id?: string;
-  /** Its user. */
+  /** The user that the token belongs to. */
   principal: string;
   rate?: RateDetail;
   scope?: ScopeDetail;
-  /** The secret. Only the response that makes it has this field; the cluster stores a hash. */
+  /** The secret. It is returned only when the token is created, because the cluster stores only a hash. */
   token?: string;
 };
 
@@ -2238,30 +2246,30 @@ export type TokenPage = {
   next_page_token?: string;
 };
 
-/** What a token is limited to. It may do only what the ACLs of its principal allow as well. */
+/** Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal. */
 export type TokenScope = {
-  /** Operations, as in ACLs. Each implies `describe`. */
+  /** The ACL operations that the token may perform. Each one also allows `describe`. */
   actions: Array<string>;
-  /** Whether the actions apply to the cluster. */
+  /** Whether the token may also perform its `actions` on the cluster resource. */
   cluster?: boolean;
   /** The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`. */
   filter?: string;
-  /** The groups; by default none. */
+  /** The consumer groups that the token may access; by default none. */
   groups?: Array<NameOrPrefix>;
-  /** The topics; by default none. */
+  /** The topics that the token may access; by default none. */
   topics?: Array<NameOrPrefix>;
-  /** The transactional ids; by default none. */
+  /** The transactional ids that the token may use; by default none. */
   transactional_ids?: Array<NameOrPrefix>;
   writes?: TokenWrites;
 };
 
-/** What each record that a token writes must have. */
+/** Constraints on every record that a token writes. */
 export type TokenWrites = {
-  /** Up to 8 headers that the node adds. A record that has one of these names, in any case, is refused. Names and values have up to 255 characters. */
+  /** Up to 8 headers that the node adds to each record. A record that already has one of these names (ignoring case) is rejected. Names and values can have up to 255 characters. */
   headers?: { [name: string]: string };
-  /** The key. A record without a key gets it; one with another key is refused. */
+  /** The key that every record written with the token must have. A record without a key is given this key; a record with a different key is rejected. */
   key?: string;
-  /** In place of `key`: the text with which each key begins. */
+  /** The required key prefix of every record written with the token. An alternative to `key`. */
   key_prefix?: string;
 };
 
@@ -2269,39 +2277,39 @@ export type TokenWrites = {
 export type TopicDetail = {
   /** All configs, by name. */
   config: { [name: string]: ConfigValue };
-  /** Faults of the topic's partitions and of the disk. */
+  /** The topic's health report, which lists the current faults of its partitions and of the disk. */
   health: Health;
   /** Whether the topic is for Tidegate's internal use. */
   internal: boolean;
   /** The topic's name. */
   name: string;
-  /** The user in whose share the topic counts. Absent if it has none, or if the caller may not describe the cluster. */
+  /** The user who owns the topic, and whose resource limits it counts against. Absent if the topic has no owner, or if the caller may not describe the cluster. */
   owner?: string;
   /** The partitions, ordered by number. */
   partitions: Array<PartitionDetail>;
   /** Number of replicas of each partition. */
   replication_factor: number;
-  /** `true` until a restore of the topic has finished, else absent. */
+  /** `true` while the topic is being restored; otherwise absent. */
   restoring?: boolean;
-  /** The topic's id. A topic that is deleted and created again gets a new id. A restore keeps the id, unless another topic has it. */
+  /** The topic's id. A topic that is deleted and created again gets a new id. A topic that is restored from a backup keeps its id, unless another topic has that id. */
   topic_id: string;
 };
 
 /** A difference between an existing topic and the requested one. */
 export type TopicDifference = {
-  /** The topic's value. */
+  /** The setting's value in the existing topic. */
   actual: string;
-  /** JSON pointer to the value in the request. */
+  /** The JSON pointer to the requested setting that differs from the existing one. */
   pointer: string;
-  /** The requested value. */
+  /** The setting's value in the request. */
   wanted: string;
 };
 
-/** What the records of a topic do not show of its past. */
+/** The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore: the topic's leader epochs and missing offset ranges. */
 export type TopicHistory = {
-  /** The topic's own log, then those from which it was restored. */
+  /** The topic's incarnations: the current one, followed by the earlier ones from whose backups it was restored. */
   logs: Array<HistoryLog>;
-  /** The partitions that lack records. */
+  /** The partitions that have missing offset ranges, or from which compaction has removed tombstones. */
   removed: Array<RemovedRecords>;
 };
 
@@ -2313,9 +2321,9 @@ export type TopicPage = {
   next_page_token?: string;
 };
 
-/** A topic with its numbers. Partitions that are offline count as empty. */
+/** A topic with its statistics. Partitions that are offline count as empty. */
 export type TopicStatsItem = {
-  /** The number of groups with offsets in the topic, at the last sample. */
+  /** The number of groups with offsets in the topic, as of the last sample. */
   group_count: number;
   /** Whether the topic is for Tidegate's internal use. */
   internal: boolean;
@@ -2325,9 +2333,9 @@ export type TopicStatsItem = {
   name: string;
   /** Number of partitions. */
   partition_count: number;
-  /** The mean of the last 30 s. */
+  /** The rates averaged over the last 30 seconds. */
   rates: TrafficRates;
-  /** The number of offsets from the earliest to the latest. A compacted topic has fewer records. */
+  /** The number of records, estimated as the latest offset minus the earliest. A compacted topic actually has fewer. */
   records: number;
   /** The size of the segments in bytes. */
   size_bytes: number;
@@ -2337,7 +2345,7 @@ export type TopicStatsItem = {
   unwritable_partitions: number;
 };
 
-/** A page of topics with their numbers. */
+/** A page of topics with their statistics. */
 export type TopicStatsPage = {
   /** The topics of this page. */
   items: Array<TopicStatsItem>;
@@ -2357,9 +2365,9 @@ export type TopicSummary = {
   replication_factor: number;
 };
 
-/** The rates of the last hour, or since the node's start. */
+/** Throughput over the last hour, or since the node started if that was more recent. */
 export type TrafficHistory = {
-  /** The mean of the last 30 s. */
+  /** The rates averaged over the last 30 seconds. */
   current: TrafficRates;
   /** The time between two samples in ms. */
   interval_ms: number;
@@ -2367,25 +2375,25 @@ export type TrafficHistory = {
   samples: Array<TrafficRates>;
 };
 
-/** Records and stored bytes per second. */
+/** Throughput in records and stored bytes per second. */
 export type TrafficRates = {
-  /** Bytes that were written. */
+  /** Bytes written per second. */
   bytes_in: number;
-  /** Bytes that were sent to readers. */
+  /** Bytes sent to readers per second. */
   bytes_out: number;
-  /** Records that were written. */
+  /** Records written per second. */
   records_in: number;
-  /** Records that were sent to readers. */
+  /** Records sent to readers per second. */
   records_out: number;
-  /** The end of the sample, in ms since 1970-01-01 UTC. Absent in a mean. */
+  /** The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average rather than a sample. */
   timestamp?: number;
 };
 
 /** An aborted transaction. */
 export type TransactionAborted = {
-  /** Why it is aborted, as in `getTransaction`. It may have been aborted before the request. */
+  /** Why the transaction was aborted, as in `getTransaction`. It may have been aborted before this request. */
   reason: string;
-  /** `aborted`. */
+  /** The transaction's state, which is always `aborted`. */
   state: string;
   /** The transaction's id. */
   transaction_id: string;
@@ -2393,7 +2401,7 @@ export type TransactionAborted = {
 
 /** An open transaction. */
 export type TransactionBegun = {
-  /** Its deadline, in ms since 1970-01-01 UTC. */
+  /** The transaction's deadline, in ms since 1970-01-01 UTC. */
   expires_at: number;
   /** The transaction's id. */
   transaction_id: string;
@@ -2401,57 +2409,57 @@ export type TransactionBegun = {
 
 /** A committed transaction. */
 export type TransactionCommitted = {
-  /** The weakest durability of the topics: `replicated` or `fsync`. */
+  /** The weakest durability among the topics that the transaction wrote to: `replicated` or `fsync`. */
   durability: string;
-  /** The result of each part of an `execute`. Empty for a long transaction, and for a repeated request whose results are no longer in memory. */
+  /** The offsets written for each entry of the request's `produce` list. Empty for a multi-request transaction, and for a retry whose original results are no longer in memory. */
   produced: Array<ProducedPart>;
-  /** `committed`. */
+  /** The transaction's state, which is always `committed`. */
   state: string;
   /** The transaction's id. */
   transaction_id: string;
-  /** Whether every later read has the records and the offsets. Otherwise they appear later, for example after an older transaction has ended. */
+  /** Whether the records and offsets are already visible to every read. If not, they become visible later, for example when an older transaction ends. */
   visible: boolean;
 };
 
-/** A transaction. One that has ended has no partitions and no groups. */
+/** A transaction. A completed transaction lists no partitions and no groups. */
 export type TransactionDetail = {
-  /** The time since its begin, in ms. */
+  /** The time since the transaction started, in ms. */
   age_ms: number;
-  /** The time of its begin, in ms since 1970-01-01 UTC. */
+  /** When the transaction started, in ms since 1970-01-01 UTC. */
   begun_at: number;
-  /** The user that has begun it. Absent on a node without accounts. */
+  /** The user that started the transaction. Absent if authentication is disabled. */
   caller?: string;
-  /** Its deadline while it is open, in ms since 1970-01-01 UTC. */
+  /** When the transaction times out, in ms since 1970-01-01 UTC. Present while it is open. */
   expires_at?: number;
-  /** The groups whose offsets it commits, as far as the caller may describe them. */
+  /** The groups whose offsets the transaction commits. Groups that the caller may not describe are omitted. */
   groups: Array<string>;
-  /** The partitions that it writes, as far as the caller may describe their topics. */
+  /** The partitions that the transaction writes to. Topics that the caller may not describe are omitted. */
   partitions: Array<TransactionPartition>;
-  /** Why it is aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or `coordinator_changed`. */
+  /** Why the transaction was aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or `coordinator_changed`. */
   reason?: string;
   /** `open`, `committed` or `aborted`; `committing` or `aborting` until all partitions know the decision. */
   state: string;
-  /** The number of its written steps. */
+  /** The number of steps (requests within the transaction) that have been written. */
   steps: number;
-  /** Its id. */
+  /** The transaction's id. */
   transaction_id: string;
-  /** The name under which it runs. */
+  /** The transactional id under which the transaction runs. */
   transactional_id?: string;
 };
 
-/** How far a transaction moves a consumer group. A member sends `id`, `member_id` and both cursors. For a group without members, the fields are `id` and `offsets`. */
+/** The consumer group offsets that a transaction commits. A member sends `id`, `member_id` and both cursors. For a group without members, send `id` and `offsets`. */
 export type TransactionGroup = {
-  /** The cursor after the processed records. */
+  /** The member's cursor (its positions) after the processed records. The transaction commits these offsets. */
   cursor?: string;
-  /** The cursor before the processed records. If the group is past it, the answer is 409 `offset-changed`. */
+  /** The member's cursor (its positions) before the records that this transaction processed. If the group has committed past it, the response is 409 `offset-changed`. */
   from_cursor?: string;
   /** The group's name. */
   id?: string;
   /** The member's name. */
   member_id?: string;
-  /** The offsets. For `expected_next_offset`, a missing offset counts as 0. */
+  /** The offsets to commit. For `expected_next_offset`, a partition without a committed offset counts as 0. */
   offsets?: Array<OffsetItem>;
-  /** On a socket, in place of `id` and `member_id`: the subscription of a `join`. The commit counts as its `ack`. */
+  /** On a WebSocket, identifies the group member by the subscription number of its `join` frame, instead of `id` and `member_id`. Committing the transaction then also counts as the member's `ack` frame. */
   sub?: number;
 };
 
@@ -2465,7 +2473,7 @@ export type TransactionPage = {
 
 /** The records of a transaction for one topic. Several parts can have the same topic. */
 export type TransactionPart = {
-  /** A condition: the partition has reached this offset, and has no record at or after it. Markers and aborted records do not count. Otherwise the answer is 409 `offset-mismatch`. */
+  /** Makes the write conditional: the partition must have reached this offset and have no record at or after it, ignoring transaction markers and aborted records. Otherwise the response is 409 `offset-mismatch`. */
   expected_offset?: number;
   /** The partition of all records. It is required with `expected_offset`. */
   partition?: number;
@@ -2477,7 +2485,7 @@ export type TransactionPart = {
 
 /** A partition that a transaction writes. */
 export type TransactionPartition = {
-  /** The offset of the transaction's first record, where readers wait. Absent until that is written. */
+  /** The offset of the transaction's first record, at which readers of committed records wait. Absent until that record is written. */
   first_offset?: number;
   /** The partition. */
   partition: number;
@@ -2485,19 +2493,19 @@ export type TransactionPartition = {
   topic: string;
 };
 
-/** The records of a queue that a transaction acknowledges. Each must be under its lease, which lasts until the transaction ends. Otherwise the answer is 409 `lease-over` or `lease-lost`, also to a repetition without a key. */
+/** The queue records that a transaction acknowledges. Each must still be leased, and its lease then lasts until the transaction ends. Otherwise the response is 409 `lease-over` or `lease-lost`, which a retry without an idempotency key also receives. */
 export type TransactionQueue = {
-  /** The receipts. Those of a key are in their order. */
+  /** The receipts that came with the queue records to acknowledge. List records with the same key in delivery order. */
   ack: Array<string>;
   /** The queue's name. */
   name: string;
 };
 
-/** The new holder of a name. `beginTransaction` and `executeTransaction` take both fields. */
+/** A claimed transactional id. Pass both fields to `beginTransaction` or `executeTransaction`. */
 export type TransactionalIdClaimed = {
-  /** The holder's epoch. It is above all earlier ones. */
+  /** The caller's epoch, which is higher than all earlier epochs of this transactional id. */
   epoch: number;
-  /** The name. */
+  /** The transactional id. */
   transactional_id: string;
 };
 
@@ -2509,53 +2517,53 @@ export type TrimPartition = {
 
 /** The offsets of a partition that are not searched yet. */
 export type UnsearchedRange = {
-  /** The first offset. */
+  /** The first offset that remains to be searched. */
   from_offset: number;
   /** The partition. */
   partition: number;
-  /** The offset after the last one. */
+  /** The end of the range that remains to be searched (exclusive). */
   to_offset: number;
 };
 
-/** The cluster version, and the versions of the nodes. */
+/** The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each node supports. */
 export type UpgradePlan = {
-  /** The version of the formats that the nodes write. */
+  /** The current cluster version, which determines the data formats that the nodes write. */
   cluster_version: number;
   /** The nodes, ordered by id. */
   nodes: Array<NodeVersions>;
-  /** The highest version that all nodes support. */
+  /** The highest cluster version that all nodes support. Finalizing the upgrade raises the cluster to this version. */
   target_version: number;
 };
 
-/** What one user holds of one pool. */
+/** One user's usage of one resource. */
 export type UsageItem = {
-  /** What it may hold now. The limit falls when others take from the pool, so it can be below `used`. */
+  /** The user's current limit. It decreases as other users consume the resource, so it can be below `used`. */
   limit: number;
-  /** The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: the limits that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`. Later versions may add pools. */
-  resource: string;
-  /** The user. `User:ANONYMOUS` has what was stored without an owner. */
+  /** The user. Anything that was stored without an owner is attributed to `User:ANONYMOUS`. */
   principal: string;
-  /** What the user holds. */
+  /** The resource, whose name ends with its unit. `producer_names` and `token_bytes` are cluster-wide. `group_bytes` and `replicas` are reported for the coordinator or node on which the user is closest to its limit. The resources that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`, are reported for the responding node. Later versions may add resources. */
+  resource: string;
+  /** How much of the resource the user holds. */
   used: number;
 };
 
-/** What users hold. */
+/** Resource usage by user. */
 export type UsageList = {
-  /** The items that are nearest to their limit, the nearest first. */
+  /** One entry for each user and resource, starting with the entry that is closest to its limit. */
   items: Array<UsageItem>;
 };
 
-/** A user that the cluster knows itself. Users of identity providers and of certificates need no entry. */
+/** A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate need no entry. */
 export type UserDetail = {
-  /** The time of its creation, in ms since 1970-01-01 UTC. */
+  /** When the user was created, in ms since 1970-01-01 UTC. */
   created_at: number;
-  /** Its groups. In ACLs they are `Group:NAME`. */
+  /** The groups that the user belongs to. ACLs refer to them as `Group:NAME`. */
   groups: Array<string>;
-  /** Whether it can sign in with a password. */
+  /** Whether the user can sign in with a password. */
   has_password: boolean;
-  /** Its name. */
+  /** The user's name. */
   name: string;
-  /** Its name in ACLs and quotas. */
+  /** The name that identifies the user in ACLs and quotas. */
   principal: string;
 };
 
@@ -2567,15 +2575,7 @@ export type UserPage = {
   next_page_token?: string;
 };
 
-/** What a verdict has done. */
-export type AckResult = {
-  /** Only `ok` has changed something. `finished`: the record has ended, as after a repeated `ack`. `lease-over`: the record is delivered again. `lease-lost`: another worker has got it, or it becomes a dead letter. `out-of-order`: an earlier record of its key is open. `in-transaction`: an open transaction acknowledges it. `invalid-receipt`. */
-  outcome: string;
-  /** The receipt. */
-  receipt: string;
-};
-
-/** The replicas that a partition is to have. */
+/** The target replicas of a partition. */
 export type WantedReplicas = {
   /** The partition, counted from 0. */
   partition: number;
@@ -2585,20 +2585,20 @@ export type WantedReplicas = {
   topic: string;
 };
 
-/** A step of a long transaction. It has records, a group, a queue, or several of these. */
+/** One write request (step) of a multi-request transaction, with any of records, group offsets and queue acknowledgements. */
 export type WriteStep = {
   group?: TransactionGroup;
-  /** The records, in parts. All parts together have the limits of one produce, and at most 1,000 partitions. */
+  /** The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one produce request and write to at most 1,000 partitions. */
   produce?: Array<TransactionPart>;
   queue?: TransactionQueue;
 };
 
-/** What each record that a token writes must have. */
+/** Constraints on every record that a token writes. */
 export type WritesDetail = {
-  /** The headers that the node adds. */
+  /** The headers that the node adds to every record written with the token. */
   headers?: { [name: string]: string };
-  /** The key. */
+  /** The key that every record written with the token must have. */
   key?: string;
-  /** The text with which each key begins. */
+  /** The required key prefix of every record written with the token. */
   key_prefix?: string;
 };

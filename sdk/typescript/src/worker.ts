@@ -1,31 +1,31 @@
-// The worker of a queue. It keeps the lease of each record while its handler runs.
+// A queue worker. It receives jobs, and keeps extending each job's lease while the handler runs.
 
 import { TidegateError } from './errors.js';
 import { abortable, randomId, sleep } from './retry.js';
 import type { SettleRecords as RecordAcks } from './types.js';
 
 /**
- * The job is acknowledged when the handler returns, and has failed if it throws. `signal` aborts if the lease ends
- * first.
+ * Processes one job. The job is acknowledged when the handler returns; if the handler throws, the delivery counts as
+ * failed. `signal` aborts if the lease is lost before the handler finishes.
  */
 export type Handler<Job> = (job: Job, signal: AbortSignal) => unknown;
 
-/** The calls of a queue. They are repeated while their errors are temporary. */
+/** The requests that a worker sends to a queue. Implementations retry them on retryable errors. */
 export interface Queue<Job> {
   /** `stopping` aborts when no further job is wanted, and `ending` when the client is closed. */
   receive(most: number, key: string, stopping: AbortSignal, ending: AbortSignal): Promise<{ records: Job[]; lease_ms: number }>;
-  /** Returns the outcome of the one verdict, if it is known. */
-  settle(acks: RecordAcks, signal: AbortSignal, answerMs?: number): Promise<string | undefined>;
-  /** It is called before a handler. Its result is awaited after the handler, and fails the job if it throws. */
+  /** Sends a single acknowledgement, and returns its outcome if known. */
+  settle(acks: RecordAcks, signal: AbortSignal, responseTimeoutMs?: number): Promise<string | undefined>;
+  /** Called before each handler. The returned function is awaited afterwards, and fails the job if it throws. */
   watch?(): () => Promise<void>;
 }
 
-/** A handler throws this to make a dead letter of its record at once. */
+/** Throw this in a handler to dead-letter the job immediately, without further retries. */
 export class Reject extends Error {
   override name = 'Reject';
 }
 
-/** A handler throws this to choose the time until the next delivery, in place of the queue's backoff. */
+/** Throw this in a handler to retry the job after the given delay instead of the queue's backoff. */
 export class RetryAfter extends Error {
   override name = 'RetryAfter';
 
@@ -36,13 +36,13 @@ export class RetryAfter extends Error {
 
 export class Worker<Job extends { receipt: string }> {
   /**
-   * Resolves after `close`, when the handlers have ended. Rejects with an error that no retry helps, such as
+   * Resolves after `close`, once all handlers have finished. Rejects on a non-retryable error, such as
    * `queue-not-found`.
    */
   readonly done: Promise<void>;
   private readonly running = new Set<Promise<void>>();
   private readonly stopping = new AbortController();
-  /** It aborts when the client is closed. */
+  /** Aborted when the client is closed. */
   private readonly ending = new AbortController();
   private failure?: unknown;
 
@@ -52,23 +52,23 @@ export class Worker<Job extends { receipt: string }> {
     concurrency: number,
     onEnd: () => void,
   ) {
-    if (!Number.isSafeInteger(concurrency) || concurrency < 1) throw new RangeError('concurrency is a positive integer');
+    if (!Number.isSafeInteger(concurrency) || concurrency < 1) throw new RangeError('concurrency must be a positive integer');
     this.done = this.run(concurrency).finally(onEnd);
   }
 
-  /** Takes no further records, and waits for the running handlers. So a handler must not await it. */
+  /** Stops receiving jobs and waits for the running handlers. Awaiting this inside a handler would deadlock. */
   close(): Promise<void> {
     this.stopping.abort();
     return this.done;
   }
 
-  /** Stops at once. The leases run out. */
+  /** Stops immediately, and lets the leases of running jobs expire. */
   abandon(): void {
     this.stopping.abort();
     this.ending.abort(new TidegateError('closed', 'the client is closed'));
   }
 
-  /** One receive waits at a time, so a socket or a browser always has room for verdicts. */
+  /** Keeps at most one receive pending, so that a socket or a browser always has capacity for acknowledgements. */
   private async run(concurrency: number): Promise<void> {
     const { signal } = this.stopping;
     try {
@@ -117,16 +117,16 @@ export class Worker<Job extends { receipt: string }> {
     }
     hasReturned.abort();
     this.ending.signal.removeEventListener('abort', abandon);
-    // A handler that has given up at the signal has not done its work.
+    // Do not acknowledge after the signal has aborted: the handler may have returned without finishing.
     if (!lease.signal.aborted) await this.settle(acks);
   }
 
-  /** Fails when the lease has ended. */
+  /** Keeps extending the lease, and rejects once it has expired or been lost. */
   private async keepLease(receipt: string, leaseMs: number, signal: AbortSignal): Promise<void> {
     for (;;) {
       await sleep(leaseMs / 3, signal);
       const outcome = await this.queue.settle({ extend: [{ receipt }] }, signal, leaseMs / 4);
-      if (outcome === 'lease-over' || outcome === 'lease-lost') throw new TidegateError(outcome, 'the record is delivered again');
+      if (outcome === 'lease-over' || outcome === 'lease-lost') throw new TidegateError(outcome, 'the lease has ended, so the job may be redelivered');
     }
   }
 

@@ -13,7 +13,7 @@ use tidegate_transfer::terminal::output::{Output, table};
 use super::options;
 use crate::config::{ConfigError, DEFINITIONS, Flag, Inputs, Loaded, load};
 
-/// The configuration of a node on the command line. It wins over the environment, which wins over the file.
+/// A node's configuration flags. Flags override environment variables, which override the configuration file.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeArguments {
     /// Configuration file: TOML with dotted keys, or Kafka's format if the name ends in .properties
@@ -25,7 +25,7 @@ pub(crate) struct NodeArguments {
     /// Address to listen on, as host:port; port 0 selects a free port (listeners)
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
-    /// Address to listen on for Kafka's clients, as host:port (listeners)
+    /// Address to listen on for Kafka clients, as host:port (listeners)
     #[arg(long, value_name = "ADDR")]
     kafka_listen: Option<String>,
     /// The node's id, unique in its cluster (node.id)
@@ -34,11 +34,10 @@ pub(crate) struct NodeArguments {
     /// Address to listen on for other nodes, as host:port (listeners)
     #[arg(long, value_name = "ADDR")]
     peer_listen: Option<String>,
-    /// Join the cluster of the nodes with these peer addresses, separated by commas
-    /// (controller.quorum.bootstrap.servers)
+    /// Join an existing cluster through these comma-separated peer addresses (controller.quorum.bootstrap.servers)
     #[arg(long, value_name = "ADDRS")]
     join: Option<String>,
-    /// Allow an address that other machines can reach, without authentication (insecure.listen)
+    /// Accept unauthenticated clients on an address that other machines can reach (insecure.listen)
     #[arg(long)]
     insecure_listen: bool,
     /// Log level, such as info or debug (log.level)
@@ -47,12 +46,12 @@ pub(crate) struct NodeArguments {
     /// Format of log lines: pretty or json (log.format)
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
-    /// Set any key; can be repeated
+    /// Set any configuration key; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value, add = ArgValueCompleter::new(complete_setting))]
     set: Vec<(String, String)>,
 }
 
-/// Completes `KEY=` of a node's configuration.
+/// Offers node config keys as `KEY=` for shell completion.
 fn complete_setting(current: &OsStr) -> Vec<CompletionCandidate> {
     candidates(DEFINITIONS.iter().map(|d| format!("{}=", d.name)), current)
 }
@@ -81,7 +80,7 @@ impl NodeArguments {
             named.into_iter().filter_map(|(name, key, value)| Some(Flag { name, key: key.to_owned(), value: value? }));
         load(&Inputs {
             file: self.config.clone(),
-            // Variables with other values than UTF-8 cannot be ours.
+            // A variable that is not valid UTF-8 cannot be a Tidegate setting.
             environment: std::env::vars_os()
                 .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
                 .collect(),
@@ -105,12 +104,12 @@ pub(crate) enum ConfigCommand {
         after_help = "Examples:\n  tidegate config check --config /etc/tidegate.toml\n  tidegate config check --set num.partitions=4"
     )]
     Check(NodeArguments),
-    /// Show every key with its value and the source of the value
+    /// Show every configuration key, its value, and where the value comes from
     #[command(
         after_help = "Examples:\n  tidegate config show\n  tidegate config show --config /etc/tidegate.toml -o json"
     )]
     Show(NodeArguments),
-    /// List every key of topics, cluster and nodes with its type, default and meaning
+    /// List all topic, cluster and node configs with their types, defaults and descriptions
     Options(options::OptionsArguments),
 }
 
@@ -122,11 +121,11 @@ pub(super) fn run(command: &ConfigCommand, output: &Output) -> Result<(), Failur
     }
 }
 
-/// Loads the configuration. All errors are in one failure.
+/// Loads the node's configuration, or returns one failure that lists all its errors.
 pub(super) fn load_or_fail(arguments: &NodeArguments) -> Result<Loaded, Failure> {
     arguments
         .load()
-        .map_err(|error| Failure::Local(format!("the configuration is wrong:\n  {}", error.problems.join("\n  "))))
+        .map_err(|error| Failure::Local(format!("the configuration is invalid:\n  {}", error.problems.join("\n  "))))
 }
 
 fn check(loaded: &Loaded, output: &Output) -> Result<(), Failure> {
@@ -144,7 +143,7 @@ fn show(loaded: &Loaded, output: &Output) -> Result<(), Failure> {
             "value": s.shown(),
             "source": s.source.to_string(),
             "default": s.definition.default,
-            "takes": s.definition.kind.to_string(),
+            "valid_values": s.definition.kind.to_string(),
             "description": s.definition.description,
         })
     };
@@ -155,7 +154,7 @@ fn show(loaded: &Loaded, output: &Output) -> Result<(), Failure> {
             "value": s.config.value,
             "source": s.source.to_string(),
             "default": definition.default(),
-            "takes": definition.takes(),
+            "valid_values": definition.valid_values(),
             "description": definition.description(),
         })
     };

@@ -30,11 +30,11 @@ const PEER_PORT_OFFSET: u16 = 10;
 const KAFKA_PORT_OFFSET: u16 = 2 * PEER_PORT_OFFSET;
 /// The highest client port of node 1 that leaves room for all other ports.
 const FIRST_PORT_MAX: u16 = u16::MAX - KAFKA_PORT_OFFSET - PEER_PORT_OFFSET;
-/// The time between two looks at the nodes.
+/// The interval at which the nodes are polled.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Looks between two updates of the status view.
+/// The number of polls between two updates of the status view.
 const POLLS_PER_VIEW: u32 = 5;
-/// The time for a node's answer. A paused node must not stop the view.
+/// The timeout of a request to a node, so that a paused node does not freeze the status view.
 const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time after which a node that has not stopped is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -45,24 +45,25 @@ pub(crate) struct DevArguments {
     /// The number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(PEER_PORT_OFFSET)))]
     nodes: u16,
-    /// The client port of node 1; the next nodes have the next ports. Each peer port is 10 higher, each Kafka port 20
+    /// HTTP port of node 1; the other nodes use the following ports. A node's peer port is 10 higher, and its Kafka
+    /// port 20 higher
     #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=i64::from(FIRST_PORT_MAX)))]
     port: u16,
-    /// The folder for the configurations and the data of all nodes
+    /// Directory for the configuration and data of all nodes
     #[arg(long, value_name = "DIR", default_value = "./tidegate-cluster")]
     data_dir: PathBuf,
 }
 
-/// A node of the cluster.
+/// One node of the local development cluster, which runs as a separate process.
 #[derive(Debug)]
 struct NodeProcess {
     id: u16,
     folder: PathBuf,
     url: String,
     client: Client,
-    /// The process that this command has started, until it ends.
+    /// The node's process as started by `tidegate dev`; `None` once it has exited.
     child: Option<Child>,
-    /// Whether that process has served. If not, the folder may belong to the nodes of another `dev`.
+    /// Whether the child process has become ready. If not, the folder may be in use by another `tidegate dev`.
     was_ready: bool,
 }
 
@@ -79,7 +80,7 @@ pub(super) fn run(arguments: &DevArguments, invocation: &Invocation) -> Result<(
             }
         })
     });
-    // This closes the connections to the nodes, which would wait for that.
+    // Close the connections to the nodes, which would otherwise wait for them when stopping.
     drop(runtime);
     stop(&mut nodes);
     outcome
@@ -103,7 +104,7 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<NodeProcess>
         if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},"))
         {
             return Err(Failure::Usage(format!(
-                "{} has another port than {port}; give the --port of the first start",
+                "{} does not use port {port}; pass the same --port as when the cluster was first started",
                 file.display()
             )));
         }
@@ -128,7 +129,8 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<NodeProcess>
     Ok(())
 }
 
-/// Gives a node the administrator's key in the cluster's folder, and returns it. The first call makes the key.
+/// Passes the administrator's API key, kept in the cluster's folder, to a node's process, and returns the key. The
+/// first call generates it.
 fn supply_key(root: &Path, node: &mut Command, output: &Output) -> Result<String, Failure> {
     let file = crate::first_key::path(root);
     if !file.exists() {
@@ -142,7 +144,7 @@ fn supply_key(root: &Path, node: &mut Command, output: &Output) -> Result<String
     Ok(key.trim().to_owned())
 }
 
-/// The URL of a node and a client for it. The node's file or the environment can turn on TLS.
+/// Returns a node's URL and a client for it, using TLS if the node's config file or the environment enables it.
 fn client_of(file: &Path, port: u16, key: Option<&str>) -> Result<(String, Client), Failure> {
     // The node itself reports a wrong configuration.
     let tls = load_file(file).map(|loaded| loaded.config.tls).unwrap_or_default();
@@ -189,7 +191,7 @@ fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
     move |error| Failure::Local(format!("{}: {error}", path.display()))
 }
 
-/// Prints `ready` when the cluster is, and then shows its status. Returns only after an error.
+/// Prints `ready` once the cluster is ready, and then keeps showing its status. Returns only after an error.
 async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure> {
     let mut said = String::new();
     for attempt in 1_u32.. {
@@ -222,7 +224,7 @@ async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure
         for node in
             nodes.iter_mut().filter_map(|node| node.has_ended().then_some(&*node)).filter(|_| !output.is_screen())
         {
-            output.note(&format!("node {} has ended; to start it again: {}", node.id, node.command()));
+            output.note(&format!("node {} has exited; to start it again: {}", node.id, node.command()));
         }
         if output.is_screen() {
             rows = output.redraw(rows, &view(nodes, output).await)?;
@@ -231,7 +233,8 @@ async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure
     }
 }
 
-/// `None` if each node sees a controller, all nodes online, and the voters.
+/// Returns why the cluster is not ready; `None` once every node sees a controller, all nodes online, and the expected
+/// number of voters in the metadata quorum.
 async fn why_not_ready(nodes: &[NodeProcess]) -> Option<String> {
     for node in nodes {
         // The ports may belong to the nodes of another `dev`, while these are about to fail.
@@ -270,7 +273,7 @@ async fn view(nodes: &[NodeProcess], output: &Output) -> String {
             }
             Ok(_) => {}
             Err(_) if node.process().is_none() => {
-                hints += &format!("node {} has ended; to start it again: {}\n", node.id, node.command())
+                hints += &format!("node {} has exited; to start it again: {}\n", node.id, node.command())
             }
             Err(reason) => hints += &format!("node {}: {reason}\n", node.id),
         }
@@ -285,7 +288,7 @@ fn stop(nodes: &mut [NodeProcess]) {
         nodes.iter().filter_map(NodeProcess::process).for_each(|pid| _ = kill_process(pid, signal))
     };
     signal(nodes, Signal::TERM);
-    // A paused node handles no other signal.
+    // A paused node must be resumed before it can handle any other signal.
     signal(nodes, Signal::CONT);
     while nodes.iter().any(|node| node.process().is_some()) {
         if Instant::now() >= deadline {
@@ -297,19 +300,19 @@ fn stop(nodes: &mut [NodeProcess]) {
 }
 
 impl NodeProcess {
-    /// Returns true once, when the process that this command has started has ended.
+    /// Returns true exactly once, after the child process has exited.
     fn has_ended(&mut self) -> bool {
         self.child.take_if(|child| !matches!(child.try_wait(), Ok(None))).is_some()
     }
 
-    /// The node's process: the one that this command has started or, after its end, one that was started by hand.
+    /// The node's process: the child process or, if that has exited, a process that was started manually.
     fn process(&self) -> Option<Pid> {
         if let Some(child) = &self.child {
             return Some(Pid::from_child(child));
         }
         let pid: i32 =
             fs::read_to_string(self.folder.join("pid")).ok().filter(|_| self.was_ready)?.trim().parse().ok()?;
-        // The id may belong to another program by now. The node has the lock of its data directory open.
+        // The process id may have been reused, so check that the process has the data directory's lock file open.
         let lock = fs::canonicalize(self.folder.join("data/.lock")).ok()?;
         let mut files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
         Pid::from_raw(pid).filter(|_| files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == lock)))
@@ -320,7 +323,7 @@ impl NodeProcess {
     }
 
     async fn describe(&self) -> Result<ClusterDescription, String> {
-        let answer = tokio::time::timeout(CALL_TIMEOUT, self.client.describe_cluster()).await;
-        answer.map_err(|_| "it does not answer".to_owned())?.map_err(|error| error.to_string())
+        let response = tokio::time::timeout(CALL_TIMEOUT, self.client.describe_cluster()).await;
+        response.map_err(|_| "it does not answer".to_owned())?.map_err(|error| error.to_string())
     }
 }

@@ -28,7 +28,7 @@ pub(crate) enum NodeCommand {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate config options\n  tidegate config check --config /etc/tidegate.toml")]
     Config(config::ConfigCommand),
-    /// Find problems of a node, with advice
+    /// Check a node for problems and suggest fixes
     Doctor(doctor::DoctorArguments),
     /// Inspect, check and repair a node's files
     #[command(subcommand)]

@@ -18,15 +18,15 @@ use crate::config::{DEFINITIONS, Definition, ISSUER_DEFINITIONS, Kind};
     after_help = "Examples:\n  tidegate config options\n  tidegate config options retention.ms\n  tidegate config options --of topic -o json"
 )]
 pub(crate) struct OptionsArguments {
-    /// Only this key
+    /// Show only this config
     #[arg(value_name = "KEY", add = ArgValueCompleter::new(complete_key))]
     key: Option<String>,
-    /// Only keys of topics, of the cluster or of nodes
+    /// Show only topic, cluster or node configs
     #[arg(long, value_enum)]
     of: Option<Scope>,
 }
 
-/// The kind of a key.
+/// Whether a config applies to a topic, the cluster or a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Scope {
     Topic,
@@ -34,23 +34,23 @@ enum Scope {
     Node,
 }
 
-/// A key of any kind.
+/// The description of one topic, cluster or node config.
 struct Entry {
     key: &'static str,
     scope: Scope,
     default: &'static str,
-    takes: String,
+    valid_values: String,
     description: &'static str,
     acts: topic_config::ConfigEffect,
-    /// `type`, and `min` and `max` or `values` if the type has them.
+    /// The config's allowed values as JSON: its `type`, with `min` and `max` or `values` if the type has them.
     bounds: Value,
 }
 
 impl Entry {
     fn json(&self) -> Value {
         let mut value = json!({
-            "key": self.key, "scope": self.scope(), "default": self.default, "takes": self.takes, "description": self.description,
-            "acts": self.acts.word(),
+            "key": self.key, "scope": self.scope(), "default": self.default, "valid_values": self.valid_values, "description": self.description,
+            "effect": self.acts.word(),
         });
         if let (Some(fields), Value::Object(bounds)) = (value.as_object_mut(), &self.bounds) {
             fields.extend(bounds.clone());
@@ -69,7 +69,7 @@ impl Entry {
         }
     }
 
-    /// The default, with a readable form.
+    /// Formats the config's default value, adding a human-readable form if there is one.
     fn default(&self) -> String {
         match (self.default, amount::readable(self.key, self.default)) {
             ("", _) => "(empty)".to_owned(),
@@ -91,11 +91,12 @@ impl Entry {
         };
         let default = self.default();
         format!(
-            "{}\n  {}\n  of       {}\n  takes    {}\n  default  {default}\n  acts     {}\n  set by   {how}",
+            "{}\n  {}\n  scope       {}\n  values      {}\n  default     {default}\n  \
+             has effect  {}\n  set by      {how}",
             self.key,
             self.description,
             self.scope(),
-            self.takes,
+            self.valid_values,
             match self.acts {
                 topic_config::ConfigEffect::Part(part) => format!("in part: {part}"),
                 acts => acts.to_string(),
@@ -125,18 +126,18 @@ fn of_topic(definition: &'static topic_config::ConfigDefinition) -> Entry {
     let key = definition.name;
     let default = definition.default;
     let description = definition.description;
-    let takes = definition.kind.to_string();
+    let valid_values = definition.kind.to_string();
     let bounds = bounds_of(definition.kind);
-    Entry { key, scope: Scope::Topic, default, takes, description, acts: definition.effect, bounds }
+    Entry { key, scope: Scope::Topic, default, valid_values, description, acts: definition.effect, bounds }
 }
 
 fn of_cluster(definition: &'static cluster_config::ClusterConfigDefinition) -> Entry {
     let key = definition.name;
     let default = definition.default();
     let description = definition.description();
-    let takes = definition.takes();
+    let valid_values = definition.valid_values();
     let bounds = bounds_of(definition.kind());
-    Entry { key, scope: Scope::Cluster, default, takes, description, acts: definition.effect(), bounds }
+    Entry { key, scope: Scope::Cluster, default, valid_values, description, acts: definition.effect(), bounds }
 }
 
 fn of_node(definition: &'static Definition) -> Entry {
@@ -152,7 +153,7 @@ fn of_node(definition: &'static Definition) -> Entry {
     let description = definition.description;
     // All keys of nodes have an effect.
     let acts = topic_config::ConfigEffect::Full;
-    Entry { key, scope: Scope::Node, default, takes: definition.kind.to_string(), description, acts, bounds }
+    Entry { key, scope: Scope::Node, default, valid_values: definition.kind.to_string(), description, acts, bounds }
 }
 
 fn entries() -> impl Iterator<Item = Entry> {
@@ -168,7 +169,7 @@ fn keys() -> impl Iterator<Item = &'static str> {
     entries().map(|entry| entry.key)
 }
 
-/// Completes keys of all configs.
+/// Offers the names of all topic, cluster and node configs for shell completion.
 fn complete_key(current: &OsStr) -> Vec<CompletionCandidate> {
     // Some names are both a topic's config and its default in the cluster.
     let keys: BTreeSet<_> = keys().collect();
@@ -194,7 +195,7 @@ pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), F
                 &values,
                 |value| value["key"].as_str().unwrap_or_default().to_owned(),
                 |style| {
-                    let head = ["KEY", "OF", "DEFAULT", "ACTS", "TAKES", "MEANING"];
+                    let head = ["KEY", "SCOPE", "DEFAULT", "HAS EFFECT", "VALUES", "MEANING"];
                     let row = |entry: &Entry| {
                         let mut row = vec![
                             entry.key.into(),
@@ -203,12 +204,12 @@ pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), F
                             entry.acts.word().into(),
                         ];
                         if style.wide {
-                            row.push(entry.takes.as_str().into());
+                            row.push(entry.valid_values.as_str().into());
                         }
                         row.push(entry.description.into());
                         row
                     };
-                    let short = ["KEY", "OF", "DEFAULT", "ACTS", "MEANING"];
+                    let short = ["KEY", "SCOPE", "DEFAULT", "HAS EFFECT", "MEANING"];
                     styled_table(style, if style.wide { &head } else { &short }, entries.iter().map(row))
                 },
             )

@@ -12,10 +12,11 @@ use crate::config::Config;
 use crate::node::{Node, StartError};
 use crate::{banner, notify, telemetry};
 
-/// Code without optimisation has large stack frames. A stack takes memory only as far as it is used.
+/// The stack size of the node's threads. It is large because unoptimised builds have large stack frames, and the unused
+/// part of a stack takes no memory.
 const STACK_BYTES: usize = 16 << 20;
 
-/// The exit code of shells for a program that SIGINT has ended.
+/// The conventional shell exit code for a program that was terminated by SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
 
 /// Runs a node. Returns when it has stopped.
@@ -49,7 +50,7 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
         // No request was accepted yet, so there is nothing to finish.
         stop = signals.next() => {
             let name = stop.name();
-            tracing::info!("{name} before the node was ready: it stops");
+            tracing::info!("received {name} before the node was ready; stopping");
             return Ok(());
         }
     };
@@ -74,7 +75,7 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
     }
 }
 
-/// The error of a node that did not start, with advice.
+/// Formats a startup error, adding advice on how to fix it.
 fn with_advice(error: &StartError, config: &Config) -> String {
     match error {
         StartError::Listen { address, source } => {
@@ -118,18 +119,19 @@ fn greet(config: &Config, node: &Node, output: &Output) {
     let text =
         banner::text(env!("CARGO_PKG_VERSION"), &config.data_dir, &node.base_url(), node.kafka_address(), credentials);
     if output.text(&text).is_err() {
-        tracing::warn!("the greeting could not be written to standard output");
+        tracing::warn!("the startup banner could not be written to standard output");
     }
 }
 
-/// Ends the process at once. This is as safe as a crash.
+/// Exits immediately. For the data, this is no worse than a crash.
 #[expect(clippy::exit, reason = "the second signal asks for exactly that")]
 fn exit_at_once(name: &str) -> ! {
     tracing::warn!("a second signal ({name}): the node exits at once");
     std::process::exit(EXIT_INTERRUPTED)
 }
 
-/// Waits for a second signal. SIGHUP does not count, because a closed terminal can send it several times.
+/// Waits for a second stop signal while the node is shutting down. SIGHUP does not count, because a closed terminal can
+/// send it several times.
 async fn second_signal(signals: &mut Signals) -> StopSignal {
     loop {
         match signals.next().await {

@@ -1,4 +1,4 @@
-//! The definitions of all commands: arguments, examples and completion.
+//! Tests the definitions of all commands: their arguments, examples and shell completion.
 
 use clap_complete::ArgValueCompleter;
 
@@ -55,7 +55,7 @@ fn definitions_are_consistent() {
     }
 }
 
-/// A node starts in an environment that is set up for commands: variables of flags are no keys of its configuration.
+/// A node starts in an environment that is set up for the CLI, whose variables are not mistaken for configuration keys.
 #[test]
 fn variables_of_commands_are_no_keys() {
     let commands = all();
@@ -99,7 +99,7 @@ fn every_command_has_examples() {
     for (name, command) in all() {
         let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         let own: Vec<&str> = name.split(' ').filter(|word| !word.is_empty()).collect();
-        // What an example does may stand behind it, two spaces apart.
+        // An example may be followed by a description, separated by two spaces.
         let example = |line: &'_ str| Some(line[line.find("tidegate ")?..].split("  ").next()?.to_owned());
         let examples: Vec<String> =
             text.lines().take_while(|line| !line.starts_with("Format")).filter_map(example).collect();

@@ -19,20 +19,20 @@ impl Address {
         let port = port.parse().map_err(|_| format!("'{port}' is not a port (0 to 65535)"))?;
         let bare = match host.strip_prefix('[').map(|h| h.strip_suffix(']')) {
             Some(Some(inner)) if inner.parse::<std::net::Ipv6Addr>().is_ok() => inner,
-            Some(_) => return Err(format!("'{host}' is not an IPv6 address in brackets")),
+            Some(_) => return Err(format!("'{host}' has an invalid IPv6 address or does not end with ']'")),
             None if host.is_empty() => "0.0.0.0",
             None if host.contains(':') => return Err(format!("the IPv6 address in '{text}' must be in brackets")),
             None if host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_')) => host,
-            None => return Err(format!("'{host}' is not a host")),
+            None => return Err(format!("'{host}' is not a host name or an IP address")),
         };
         Ok(Self { host: bare.to_owned(), port })
     }
 
-    /// Checks an address that clients are told to use.
+    /// Checks that the address can be advertised to clients, which requires a specific host and port.
     pub(super) fn into_advertised(self) -> Result<Self, String> {
         if self.is_unspecified() || self.port == 0 {
             return Err(format!(
-                "advertised.listeners: clients cannot connect to '{self}'; it needs a host and a port"
+                "advertised.listeners: clients cannot connect to '{self}'; a wildcard host or port 0 is not allowed"
             ));
         }
         Ok(self)
@@ -47,7 +47,7 @@ impl Address {
         self.host.eq_ignore_ascii_case("localhost") || self.ip().is_some_and(|ip| ip.is_loopback())
     }
 
-    /// Whether the address means every interface, so that clients cannot use it.
+    /// Whether this is a wildcard address such as `0.0.0.0`, which cannot be advertised to clients.
     pub fn is_unspecified(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
@@ -63,7 +63,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// The listeners of a list.
+/// The HTTP, Kafka and peer addresses parsed from `listeners` or `advertised.listeners`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Listeners {
     pub(super) client: Option<Address>,
@@ -92,7 +92,7 @@ impl Listeners {
                 }
             };
             if place.replace(Address::parse(address)?).is_some() {
-                return Err(format!("a node has one {kind} listener"));
+                return Err(format!("a node can have only one {kind} listener"));
             }
         }
         Ok(found)

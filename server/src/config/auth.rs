@@ -1,4 +1,4 @@
-//! Whether clients need credentials, and the keys that belong to that.
+//! The authentication settings of a node, including whether clients need credentials at all.
 
 use std::path::Path;
 
@@ -10,29 +10,31 @@ use tidegate_storage::io::read_config_file;
 use super::peers::PeerConfig;
 use super::values::Values;
 
-/// Who may call the node.
+/// A node's authentication and authorization settings.
 #[derive(Debug, Clone)]
 pub struct AccessConfig {
-    /// `None` if clients need no credentials.
+    /// How clients authenticate; `None` if they need no credentials.
     pub auth: Option<AuthConfig>,
     /// The users and groups to which no ACL applies.
     pub super_users: Vec<Principal>,
-    /// Whether the start makes a new key for the administrator.
+    /// Whether to add an administrator's API key at startup even if the user `admin` exists (`auth.admin.recover`).
     pub recovers_admin: bool,
-    /// The key that the operator has chosen for the administrator.
+    /// The API key for the user `admin`, if the operator has supplied it in `auth.admin.token.file`.
     pub admin_key: Option<TokenSecret>,
 }
 
 impl AccessConfig {
-    /// `is_local` says that only this machine can reach the listeners for clients.
+    /// Reads the authentication settings. `is_local` says that only this machine can reach the client listeners.
     pub(super) fn of(values: &Values<'_>, is_local: bool, peers: Option<&PeerConfig>) -> Result<Self, String> {
         let is_required = match (values.text("auth.required") == "true", values.text("insecure.listen") == "true") {
-            (true, true) => return Err("auth.required and insecure.listen contradict each other".to_owned()),
+            (true, true) => return Err("auth.required and insecure.listen contradict each other; unset one".to_owned()),
             (is_required, is_insecure) => is_required || !(is_insecure || is_local),
         };
         if is_required && peers.is_some_and(|peers| peers.secret.is_none()) {
             return Err(
-                "cluster.secret: clients of this node need credentials, so other nodes need a secret too".to_owned()
+                "cluster.secret: clients of this node need credentials, so other nodes need a secret too; set \
+                 cluster.secret or cluster.secret.file"
+                    .to_owned(),
             );
         }
         let principal = |text| {
@@ -51,7 +53,7 @@ impl AccessConfig {
     }
 }
 
-/// Reads the key in a file. The error has nothing of the content.
+/// Reads an API key from a file. Errors never include the file's content.
 fn admin_key(path: &str) -> Result<TokenSecret, String> {
     let content = read_config_file(Path::new(path))
         .map_err(|error| TokenSecret::redact(&format!("auth.admin.token.file: {path}: {error}")))?;
@@ -66,7 +68,7 @@ fn auth_config(values: &Values<'_>) -> Result<AuthConfig, String> {
     let origins = values.list("auth.cookie.origins");
     let cors = values.list("cors.origins");
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
-        return Err("auth.cookie.name: a name has letters, digits, '_' and '-'".to_owned());
+        return Err("auth.cookie.name: the name must be one or more ASCII letters, digits, '_' and '-'".to_owned());
     }
     let trusted_proxies =
         TrustedProxies::parse(&values.list("trusted.proxies")).map_err(|error| format!("trusted.proxies: {error}"))?;
@@ -74,7 +76,9 @@ fn auth_config(values: &Values<'_>) -> Result<AuthConfig, String> {
         *origin != "*" && cors.iter().any(|known| known == "*" || known.eq_ignore_ascii_case(origin))
     };
     match origins.iter().find(|origin| !is_allowed(origin)) {
-        Some(origin) => Err(format!("auth.cookie.origins: '{origin}' is not one origin that cors.origins allows")),
+        Some(origin) => {
+            Err(format!("auth.cookie.origins: '{origin}' must be a specific origin that cors.origins allows"))
+        }
         None => Ok(AuthConfig { cookie_name: name.to_owned(), cookie_origins: origins, trusted_proxies }),
     }
 }

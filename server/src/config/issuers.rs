@@ -1,4 +1,4 @@
-//! The keys of identity providers: `auth.jwt.<name>.…`, one set for each name.
+//! The settings for JWT identity providers. Each provider has its own set of keys, named `auth.jwt.<name>.…`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,27 +16,27 @@ const START: &str = "auth.jwt.";
 const NAME: &str = "<name>";
 const NAME_BYTES_MAX: usize = 32;
 
-/// The keys of one identity provider, by name. `<name>` stands for the name that the operator gives it.
+/// The configs of one JWT identity provider. `<name>` stands for the name that the operator gives the provider.
 #[rustfmt::skip]
 pub const ISSUER_DEFINITIONS: &[Definition] = &[
-    define("auth.jwt.<name>.algorithms", Kind::List, "RS256,ES256", "The allowed signature algorithms, of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA."),
+    define("auth.jwt.<name>.algorithms", Kind::List, "RS256,ES256", "The allowed signature algorithms, chosen from RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA."),
     define("auth.jwt.<name>.audience", Kind::List, "", "The names of this cluster at the identity provider; a token's audience claim must contain one of them. Required."),
     define("auth.jwt.<name>.audience.claim", Kind::Text, "aud", "The claim with the audience, such as client_id for Amazon Cognito. If a token has aud too, both must match."),
-    define("auth.jwt.<name>.ca.file", Kind::Text, "", "A PEM file with the authorities of the identity provider's certificate; by default those of the system."),
+    define("auth.jwt.<name>.ca.file", Kind::Text, "", "A PEM file with the CA certificates used to verify the identity provider. Defaults to the system's CAs."),
     define("auth.jwt.<name>.clock.skew.ms", int(0, 3_600_000), "60000", "Time for which a token is accepted after its exp and before its nbf, in ms."),
-    define("auth.jwt.<name>.console.client.id", Kind::Text, "", "The id of the console as a public client of the identity provider. With it, the console offers to sign in there."),
+    define("auth.jwt.<name>.console.client.id", Kind::Text, "", "The client id under which the console is registered as a public client at the identity provider. If set, the console offers sign-in through that provider."),
     define("auth.jwt.<name>.console.scope", Kind::Text, "openid", "The scopes that the console asks for, separated by spaces."),
-    define("auth.jwt.<name>.groups.claim", Kind::Text, "groups", "The claim with the caller's groups, a list or one text. Dots lead into objects, as in realm_access.roles; empty means no groups."),
+    define("auth.jwt.<name>.groups.claim", Kind::Text, "groups", "The claim with the caller's groups, as a list or a single string. Dots select nested fields, as in realm_access.roles; empty means no groups."),
     define("auth.jwt.<name>.issuer", Kind::Text, "", "The exact iss of the identity provider's tokens. Required."),
-    define("auth.jwt.<name>.jwks.file", Kind::Text, "", "A file with the identity provider's keys as a JWKS. It is read in place of each fetch."),
+    define("auth.jwt.<name>.jwks.file", Kind::Text, "", "A file with the identity provider's keys as a JWKS. If set, the keys are read from this file at each refresh instead of being fetched."),
     define("auth.jwt.<name>.jwks.refresh.ms", int(100, DAY_MS), "300000", "Time between two fetches of the identity provider's keys, in ms."),
     define("auth.jwt.<name>.jwks.token.file", Kind::Text, "", "A file with a bearer token for fetching the keys, as Kubernetes needs. It is read at each fetch."),
     define("auth.jwt.<name>.jwks.uri", Kind::Text, "", "The URL of the identity provider's keys; by default the one in the issuer's OpenID discovery document."),
-    define("auth.jwt.<name>.principal.claim", Kind::Text, "sub", "The claim with the caller's name. Dots lead into objects."),
-    define("auth.jwt.<name>.principal.prefix", Kind::Text, "<name>/", "The text before the caller's name and groups in principals. If it is empty, the identity provider can name local users, admin included."),
+    define("auth.jwt.<name>.principal.claim", Kind::Text, "sub", "The claim with the caller's name. Dots select nested fields."),
+    define("auth.jwt.<name>.principal.prefix", Kind::Text, "<name>/", "The prefix added to the caller's name and groups to form principals. If it is empty, the identity provider can issue tokens for local users, including admin."),
 ];
 
-/// Looks up a key that is not one of the node's. Returns `None` if it does not resemble the key of an issuer either.
+/// Resolves a config name of the form `auth.jwt.<name>.…`. Returns `None` if `key` does not resemble that form.
 pub(super) fn meaning(key: &str) -> Option<ResolvedName> {
     let name = key.split('.').nth(2)?;
     let known: Vec<String> = ISSUER_DEFINITIONS.iter().map(|definition| definition.name.replace(NAME, name)).collect();
@@ -44,7 +44,7 @@ pub(super) fn meaning(key: &str) -> Option<ResolvedName> {
         let is_name = (1..=NAME_BYTES_MAX).contains(&name.len())
             && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'));
         let problem =
-            || format!("{key}: the name of an issuer has 1 to {NAME_BYTES_MAX} characters of a-z, 0-9 and '-'");
+            || format!("{key}: the name of an issuer must have 1 to {NAME_BYTES_MAX} characters of a-z, 0-9 and '-'");
         return Some(if is_name {
             ResolvedName::Key(&ISSUER_DEFINITIONS[at])
         } else {
@@ -58,19 +58,19 @@ pub(super) fn meaning(key: &str) -> Option<ResolvedName> {
     Some(ResolvedName::Unknown(format!("there is no key '{key}'; did you mean '{near}'?")))
 }
 
-/// The names of the issuers that occur in `keys`.
+/// The identity provider names that occur as `<name>` in the `auth.jwt.<name>.…` config `keys`.
 fn names<'k>(keys: impl Iterator<Item = &'k str>) -> BTreeSet<&'k str> {
     keys.filter_map(|key| Some(key.strip_prefix(START)?.split_once('.')?.0)).collect()
 }
 
-/// All keys of each issuer that occurs in `given`, with their definitions and defaults.
+/// All configs of each identity provider that the `given` config names mention, with their definitions and defaults.
 pub(super) fn keys<'k>(given: impl Iterator<Item = &'k str>) -> Vec<(String, &'static Definition, String)> {
     let of =
         |name| ISSUER_DEFINITIONS.iter().map(move |d| (d.name.replace(NAME, name), d, d.default.replace(NAME, name)));
     names(given).into_iter().flat_map(of).collect()
 }
 
-/// Converts and checks the issuers' settings.
+/// Converts and checks the settings of the JWT identity providers.
 pub(super) fn read(settings: &[Setting]) -> Result<Vec<IssuerConfig>, String> {
     let names = names(settings.iter().map(|setting| setting.key.as_str()));
     let issuers = names.into_iter().map(|name| issuer(name, settings)).collect::<Result<Vec<_>, _>>()?;

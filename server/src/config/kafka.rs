@@ -1,17 +1,18 @@
-//! The addresses of the listener for Kafka's clients.
+//! The addresses of the listener for Kafka clients.
 
 use super::address::{Address, Listeners};
 use super::setting::{Setting, Source};
 use super::values::Values;
 
-/// The listener for Kafka's clients. It has the TLS and the accounts of the client listener.
+/// The listener for Kafka clients. It uses the same TLS settings and accounts as the HTTP listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KafkaListener {
-    /// The address for their connections. Port 0 means any free port.
+    /// The address to listen on. Port 0 means any free port.
     pub address: Address,
-    /// The address that they are told to use; `None` means the listener's.
+    /// The address advertised to Kafka clients; `None` means the listener's address.
     pub advertised: Option<Address>,
-    /// Whether no listener is configured. The node then starts even if the port is in use.
+    /// Whether this is the default listener rather than a configured one. If so, the node starts even if the port is in
+    /// use.
     pub is_default: bool,
 }
 

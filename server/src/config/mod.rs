@@ -1,4 +1,4 @@
-//! A node's configuration. Flags win over the environment, which wins over the file.
+//! Loads and validates a node's configuration. Flags override environment variables, which override the file.
 //!
 //! An unknown key or an invalid value is an error; all errors are reported together. Keys that only Kafka has are named
 //! in a warning.
@@ -9,11 +9,11 @@
 //! | environment | `TIDEGATE_` and the key in capitals, `.` → `_`: `TIDEGATE_LOG_DIRS` |
 //! | flags | `--data-dir`, `--listen`, `--set KEY=VALUE`, … |
 //!
-//! Kafka's broker configs that are defaults of topics (`log.retention.hours`) belong to the cluster. The values of a
-//! node are stored when a new cluster starts for the first time.
+//! Kafka broker configs that set topic defaults (`log.retention.hours`) are cluster configs here. A node's values for
+//! them are used only to initialise a new cluster.
 //!
 //! Listeners have Kafka's key and format: `listeners=CLIENT://127.0.0.1:8080`. A bare `host:port` is the client
-//! listener. `PEER://` is the listener for other nodes, and `KAFKA://` that for Kafka's clients. `advertised.listeners`
+//! listener. `PEER://` is the listener for other nodes, and `KAFKA://` that for Kafka clients. `advertised.listeners`
 //! has the addresses that the node gives to clients and other nodes.
 
 mod address;
@@ -66,15 +66,15 @@ pub struct Config {
     pub listener: Address,
     /// The address that clients are told to use; `None` means the listener's.
     pub advertised: Option<Address>,
-    /// The listener for Kafka's clients, if the node has one.
+    /// The listener for Kafka clients, if the node has one.
     pub kafka: Option<KafkaListener>,
-    /// Who may call the node.
+    /// The authentication and authorization settings.
     pub access: AccessConfig,
-    /// How the node talks to other nodes; `None` if it is alone.
+    /// The settings for connections to other nodes; `None` for a standalone node.
     pub peers: Option<PeerConfig>,
-    /// The TLS of all listeners.
+    /// The TLS settings of all listeners.
     pub tls: TlsConfig,
-    /// What the node does.
+    /// Whether the node is a broker, a controller, or both.
     pub roles: Roles,
     /// The cluster that the node must belong to, if one is configured.
     pub cluster_id: Option<ClusterId>,
@@ -82,7 +82,6 @@ pub struct Config {
     pub election_timeout: Duration,
     /// The file for the process id, if there is one.
     pub pid_file: Option<PathBuf>,
-    /// The data directory.
     pub data_dir: PathBuf,
     /// The initial configs of a new cluster. An existing cluster keeps its own.
     pub cluster: Vec<ClusterSetting>,
@@ -90,29 +89,29 @@ pub struct Config {
     pub disk_threads: usize,
     /// Logs that are recovered in parallel when the node starts.
     pub recovery_threads: usize,
-    /// The interval of retention's checks.
+    /// How often retention checks for segments to delete.
     pub retention_check_interval: Duration,
-    /// The pause of compaction after it has checked all logs.
+    /// The pause between two rounds of log compaction.
     pub compaction_backoff: Duration,
     /// Memory for keys during a compaction, in bytes.
     pub compaction_memory: usize,
     /// Bytes that compaction may read and write in a second, together.
     pub compaction_bytes_per_second: u64,
-    /// `log.scan.bytes.per.second`
+    /// The read rate of the background scan for damaged logs; 0 disables the scan (`log.scan.bytes.per.second`).
     pub scan_bytes_per_second: u64,
-    /// `log.scan.backoff.ms`
+    /// The pause before each background scan of all logs for damage (`log.scan.backoff.ms`).
     pub scan_pause: Duration,
     /// How long partitions remember an inactive producer.
     pub producer_expiration: Duration,
     /// Memory for producers and idempotency keys, in bytes.
     pub idempotency_memory: usize,
-    /// Disk space that records may not use, in bytes.
+    /// The free disk space in bytes below which the node rejects writes.
     pub min_free_bytes: u64,
-    /// The size of the journal in bytes; 0 means none.
+    /// The size of the node's write-ahead log in bytes; 0 disables it.
     pub journal_bytes: u64,
     /// The node's rack, if it has one.
     pub rack: Option<String>,
-    /// Names by which the node may be called, besides its own.
+    /// Host names that HTTP clients may use for the node, in addition to its own addresses.
     pub allowed_hosts: Vec<String>,
     /// Origins of web pages that may call the node, besides its own.
     pub cors_origins: Vec<String>,
@@ -122,22 +121,21 @@ pub struct Config {
     pub log_level: String,
     /// The format of log lines.
     pub log_format: LogFormat,
-    /// The limits for clients.
+    /// The limits on client connections and requests (the `limit.*` configs).
     pub limits: Limits,
-    /// All keys with their values and sources, by name.
+    /// Every node config with its value and where that value was set, sorted by name.
     pub settings: Vec<Setting>,
 }
 
 /// A configuration and its warnings.
 #[derive(Debug, Clone)]
 pub struct Loaded {
-    /// The configuration.
     pub config: Config,
     /// One sentence for each warning.
     pub warnings: Vec<String>,
 }
 
-/// The problems of a configuration.
+/// The error for an invalid node configuration, which lists all its problems.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .problems.join("\n"))]
 pub struct ConfigError {
@@ -213,7 +211,7 @@ impl Config {
 fn client_listener(values: &Values<'_>) -> Result<Address, String> {
     let listeners = Listeners::parse(values.text("listeners")).map_err(|reason| format!("listeners: {reason}"))?;
     let default = listeners.peer.or(listeners.kafka).map(|_| Address { host: "127.0.0.1".to_owned(), port: 8080 });
-    listeners.client.or(default).ok_or_else(|| "listeners: no listener is given".to_owned())
+    listeners.client.or(default).ok_or_else(|| "listeners: no listener is given; add CLIENT://host:port".to_owned())
 }
 
 fn advertised(values: &Values<'_>) -> Result<Option<Address>, String> {
@@ -230,14 +228,16 @@ fn data_dir(values: &Values<'_>) -> Result<PathBuf, String> {
     }
 }
 
-/// Refuses limits that contradict each other.
+/// Rejects a `limit.body.bytes` that exceeds the node's or a partition's limit on in-flight bytes.
 fn check_limits(limits: &Limits) -> Result<(), String> {
     if limits.body_bytes > limits.in_flight_bytes {
-        return Err("limit.body.bytes: one body may be larger than all together (limit.in.flight.bytes)".to_owned());
+        return Err(
+            "limit.body.bytes: must not exceed limit.in.flight.bytes, the limit for all requests together".to_owned()
+        );
     }
     if limits.body_bytes > limits.partition_in_flight_bytes {
         return Err(
-            "limit.body.bytes: one body may be larger than what may wait for one partition (limit.partition.in.flight.bytes)".to_owned()
+            "limit.body.bytes: must not exceed limit.partition.in.flight.bytes, the limit for one partition".to_owned()
         );
     }
     Ok(())

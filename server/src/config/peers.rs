@@ -1,4 +1,5 @@
-//! The keys about other nodes: the peer listener, the secret, the addresses of the cluster, and the node's roles.
+//! The settings that connect a node to its cluster: the peer listener, the shared secret, the other nodes' addresses,
+//! and the node's roles.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +12,7 @@ use tidegate_types::{ClusterId, NodeId};
 use super::address::{Address, Listeners};
 use super::values::Values;
 
-/// The fewest characters of a secret. Whoever records a handshake can try secrets without asking a node.
+/// The minimum length of the cluster secret. Anyone who records a handshake can try to guess the secret offline.
 const SECRET_CHARS_MIN: usize = 16;
 const VOTERS: &str = "controller.quorum.voters";
 const SEEDS: &str = "controller.quorum.bootstrap.servers";
@@ -26,27 +27,27 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// How a node talks to other nodes.
+/// The settings for a node's connections to the other nodes of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerConfig {
-    /// The address for their connections. Port 0 means any free port.
+    /// The address to listen on for other nodes. Port 0 means any free port.
     pub listener: Address,
-    /// The address that they are told to use; `None` means the listener's.
+    /// The address advertised to other nodes; `None` means the listener's address.
     pub advertised: Option<Address>,
-    /// The secret that they prove, if there is one.
+    /// The shared secret with which nodes authenticate each other, if there is one.
     pub secret: Option<Secret>,
-    /// The nodes that found a new cluster together, with their peer addresses.
+    /// The nodes that bootstrap a new cluster together, with their peer addresses.
     pub initial_voters: BTreeMap<NodeId, String>,
-    /// Peer addresses of nodes of an existing cluster.
+    /// The peer addresses through which a new node joins an existing cluster.
     pub seeds: Vec<String>,
-    /// Whether a new node joins without an operator.
+    /// Whether a new node joins automatically, instead of waiting for `tidegate cluster add`.
     pub joins_itself: bool,
-    /// Addresses that are called instead of those of the nodes.
+    /// Addresses to connect to instead of the nodes' advertised addresses.
     pub routes: BTreeMap<NodeId, String>,
 }
 
 impl PeerConfig {
-    /// Reads the keys. A node without a peer listener, other nodes and a secret is alone.
+    /// Reads the peer settings. Returns `None` if no peer listener, other node or secret is configured.
     pub(super) fn of(values: &Values<'_>) -> Result<Option<Self>, String> {
         // The errors in these two lists are reported for the client listener.
         let (Ok(listeners), Ok(advertised)) =
@@ -73,7 +74,7 @@ impl PeerConfig {
         Ok(Some(Self { listener, advertised: advertised.peer, secret, initial_voters, seeds, joins_itself, routes }))
     }
 
-    /// Whether the configuration names other nodes than `own`. Such a node founds no cluster alone.
+    /// Whether the configuration names nodes other than `own`. If so, the node never bootstraps a cluster by itself.
     pub fn knows_others(&self, own: NodeId) -> bool {
         !self.seeds.is_empty() || self.initial_voters.keys().any(|voter| *voter != own)
     }
@@ -91,7 +92,8 @@ pub(super) fn roles(values: &Values<'_>) -> Result<Roles, String> {
         initial_voters.contains_key(&own) || (values.optional(VOTERS).is_none() && values.optional(SEEDS).is_none());
     if is_initial_voter && !has("controller") {
         return Err(format!(
-            "process.roles: a node that founds a cluster needs the role controller; name other nodes in {SEEDS}"
+            "process.roles: a node that bootstraps a cluster needs the role controller; add that role, or \
+             name other nodes in {SEEDS} to join their cluster"
         ));
     }
     Ok(Roles { broker: has("broker"), controller: has("controller") })
@@ -116,7 +118,8 @@ fn secret(values: &Values<'_>) -> Result<Option<Secret>, String> {
     };
     if secret.chars().count() < SECRET_CHARS_MIN {
         return Err(format!(
-            "cluster.secret: a secret has at least {SECRET_CHARS_MIN} characters; `openssl rand -hex 16` makes one"
+            "cluster.secret: the secret must have at least {SECRET_CHARS_MIN} characters; `openssl rand -hex 16` \
+             makes one"
         ));
     }
     Ok(Some(Secret(secret)))
@@ -135,11 +138,11 @@ fn nodes(values: &Values<'_>, key: &'static str) -> Result<BTreeMap<NodeId, Stri
     Ok(nodes)
 }
 
-/// Checks an address that other nodes are called at.
+/// Checks that a peer address has a specific host and port, so that nodes can connect to it.
 fn callable(key: &str, text: &str) -> Result<String, String> {
     let address = Address::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
     if address.is_unspecified() || address.port == 0 {
-        return Err(format!("{key}: nodes cannot connect to '{address}'; it needs a host and a port"));
+        return Err(format!("{key}: nodes cannot connect to '{address}'; a wildcard host or port 0 is not allowed"));
     }
     Ok(address.to_string())
 }

@@ -1,4 +1,4 @@
-//! Parses files in the format of Kafka's `server.properties`, which is that of Java.
+//! Parses Java properties files, such as Kafka's `server.properties`.
 
 /// A key and its value.
 #[derive(Debug)]

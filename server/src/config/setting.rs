@@ -6,16 +6,16 @@ use tidegate_types::cluster_config;
 
 use super::definition::Definition;
 
-/// Where a value comes from.
+/// Where a config's value was set: in a file, the environment or a flag, or by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
     /// The key's default.
     Default,
-    /// A file: its path, and the line if the format has one.
+    /// The config file, given as its path and, if known, the line number.
     File(String),
     /// An environment variable.
     Environment(String),
-    /// A flag.
+    /// The command-line flag with this name.
     Flag(String),
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for Source {
 /// A key of the node's configuration with its value.
 #[derive(Clone)]
 pub struct Setting {
-    /// The key's name. It differs from that of the definition if that contains `<name>`.
+    /// The key's name. If the definition's name contains `<name>`, that placeholder is filled in here.
     pub key: String,
     /// The key's definition.
     pub definition: &'static Definition,
@@ -44,7 +44,7 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// The value for people and log lines, without secrets.
+    /// The config's value for display and logging. A secret is replaced by a placeholder.
     pub fn shown(&self) -> &str {
         if self.definition.secret && !self.value.is_empty() { "(secret)" } else { &self.value }
     }
@@ -57,10 +57,10 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// A config of the cluster in the node's configuration. It is stored when a new cluster starts for the first time.
+/// A cluster-wide config that is set in a node's configuration. It is used only to initialise a new cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSetting {
-    /// The config and its value in the stored unit.
+    /// The cluster config and its value, converted to the unit in which it is stored (for example, hours to ms).
     pub config: cluster_config::Resolved,
     /// Where the value comes from.
     pub source: Source,

@@ -10,10 +10,10 @@ use super::definition::{DEFINITIONS, ResolvedName, meaning};
 use super::setting::{ClusterSetting, Setting, Source};
 use super::{Config, ConfigError, Loaded, issuers, properties, tree};
 
-/// A larger file is refused: the path is probably wrong.
+/// The maximum size of a config file. A larger file is rejected, because its path is probably wrong.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The sources of a configuration.
+/// The file, environment variables and flags from which a node's configuration is read.
 #[derive(Debug, Clone, Default)]
 pub struct Inputs {
     /// The configuration file, if there is one.
@@ -24,10 +24,10 @@ pub struct Inputs {
     pub flags: Vec<Flag>,
 }
 
-/// A flag of the command line that sets a key.
+/// A command-line flag that sets a config.
 #[derive(Debug, Clone)]
 pub struct Flag {
-    /// Such as `--set` or `--listen`.
+    /// The flag's name, such as `--set` or `--listen`.
     pub name: &'static str,
     pub key: String,
     pub value: String,
@@ -51,13 +51,13 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
     let refuse = |reason: String| ConfigError { problems: vec![format!("{}: {reason}", path.display())] };
     let metadata = std::fs::metadata(path).map_err(|error| refuse(error.to_string()))?;
     if metadata.len() > FILE_BYTES_MAX {
-        return Err(refuse(format!("{} bytes are too large for a configuration", metadata.len())));
+        return Err(refuse(format!("{} bytes is too large for a configuration file", metadata.len())));
     }
     std::fs::read_to_string(path).map_err(|error| refuse(error.to_string()))
 }
 
-/// Variables with our prefix that set no key, such as those of the command line.
-/// A test of the commands finds variables that are missing here.
+/// The `TIDEGATE_` environment variables that are not node configs, such as those that the CLI reads. A test checks
+/// that this list is complete.
 const OTHER_VARIABLES: &[&str] = &[
     "TIDEGATE_CA",
     "TIDEGATE_CERT",
@@ -73,7 +73,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "TIDEGATE_VENV",
 ];
 
-/// Environment variables that have the name of a flag of `serve` instead of a key.
+/// Environment variables that are named after a flag of `tidegate serve`, each with the config that it sets.
 const FLAG_VARIABLES: &[(&str, &str)] = &[
     ("TIDEGATE_DATA_DIR", "log.dirs"),
     ("TIDEGATE_JOIN", "controller.quorum.bootstrap.servers"),
@@ -102,18 +102,18 @@ fn is_of_service(variable: &str, value: &str) -> bool {
     }
 }
 
-/// The values that were read so far.
+/// The config values collected so far from the file, the environment and the flags.
 #[derive(Debug, Default)]
 pub(super) struct RawSettings {
     values: BTreeMap<String, Setting>,
-    /// By the name under which the cluster stores them.
+    /// Cluster configs, by their canonical names.
     cluster: BTreeMap<&'static str, ClusterSetting>,
     without_meaning: BTreeSet<String>,
     problems: Vec<String>,
 }
 
 impl RawSettings {
-    /// Reads a file.
+    /// Adds the settings from `text`, the content of the config file at `path`.
     pub(super) fn file(&mut self, path: &Path, text: &str) -> Result<(), ConfigError> {
         let shown = path.display().to_string();
         let in_file = |problems: Vec<String>| ConfigError {
@@ -154,14 +154,14 @@ impl RawSettings {
         }
     }
 
-    /// Reads flags. The last one for a key wins.
+    /// Adds the settings from command-line flags. If several flags set the same config, the last one wins.
     pub(super) fn flags(&mut self, flags: &[Flag]) {
         for Flag { name, key, value } in flags {
             self.set(key, value, &Source::Flag((*name).to_owned()));
         }
     }
 
-    /// Sets one value. Returns the key's own name, or `None` if the value was not set.
+    /// Sets one value. Returns the key's canonical name, or `None` if the value was not set.
     fn set(&mut self, key: &str, value: &str, source: &Source) -> Option<String> {
         let (meaning, own) = match meaning(key) {
             ResolvedName::Key(definition) => (ResolvedName::Key(definition), definition.name),
@@ -198,8 +198,9 @@ impl RawSettings {
         }
     }
 
-    /// Stores a config of the cluster. A later source wins; within one source the smaller unit wins, as in Kafka.
-    /// Returns the name that was given.
+    /// Stores a cluster-wide config, and returns the name under which it was given. Flags override the environment,
+    /// which overrides the file. If one source sets the config in several units, the smaller unit wins (`.ms` over
+    /// `.hours`), as in Kafka.
     fn set_cluster(&mut self, setting: ClusterSetting) -> &'static str {
         let name = setting.config.definition.name;
         let given = setting.config.given;
@@ -253,5 +254,5 @@ impl RawSettings {
 
 fn ignored(keys: &BTreeSet<String>) -> String {
     let names = keys.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    format!("these keys of Kafka are not supported and are ignored: {names}")
+    format!("these Kafka settings are not supported and are ignored: {names}")
 }

@@ -156,7 +156,7 @@ fn invalid_values() {
         assert!(text.starts_with(&format!("flag --set: {key} must be")) && text.contains(says), "{text}");
     }
     let text = problem(from_file("node.toml", "node.id = 1.5\nnum.partitions = [[1]]"));
-    assert!(text.contains("node.id: a value is") && text.contains("num.partitions: a value is"), "{text}");
+    assert!(text.contains("node.id: the value") && text.contains("num.partitions: the value"), "{text}");
 }
 
 /// Kafka's own file can be read. Keys without effect are named in one warning.
@@ -242,7 +242,7 @@ fn unsupported_values() {
         ("advertised.listeners", "0.0.0.0:80", "clients cannot connect"),
         ("log.dirs", "a,b", "one data directory"),
         ("log.dirs", "", "needs a data directory"),
-        ("limit.in.flight.bytes", "1048576", "larger than all together"),
+        ("limit.in.flight.bytes", "1048576", "must not exceed limit.in.flight.bytes"),
     ] {
         let text = problem(from_flags(&[("--set", key, bad)]));
         assert!(text.contains(says), "{key}={bad}: {text}");
@@ -362,8 +362,8 @@ fn mistakes() {
         ("auth.jwt.corp.audiance", "a", "did you mean 'auth.jwt.corp.audience'?"),
         ("auth.jtw.corp.issuer", "a", "did you mean 'auth.jwt.corp.issuer'?"),
         ("auth.jwt.jwks.uri", "a", "did you mean 'auth.jwt.<name>.jwks.uri'?"),
-        ("auth.jwt.Corp.issuer", "a", "the name of an issuer has"),
-        ("auth.jwt.<name>.issuer", "a", "the name of an issuer has"),
+        ("auth.jwt.Corp.issuer", "a", "the name of an issuer must have"),
+        ("auth.jwt.<name>.issuer", "a", "the name of an issuer must have"),
         ("auth.jwt.corp.audience", "", "auth.jwt.corp.audience: this key needs a value"),
         ("auth.jwt.other.audience", "a", "auth.jwt.other.issuer: this key needs a value"),
         ("auth.jwt.corp.algorithms", "RS256,HS256", "algorithms: 'HS256' is not one of"),

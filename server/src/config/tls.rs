@@ -1,4 +1,4 @@
-//! The keys of TLS, and the files that they name.
+//! The TLS settings, and the reading of the certificate and key files that they name.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tidegate_storage::io::read_config_file;
 
 use super::values::Values;
 
-/// The keys of a listener's certificate, key and authorities.
+/// The names of the settings for a listener's certificate, private key and CA files.
 const CLIENT_KEYS: [&str; 3] = ["tls.certificate.file", "tls.key.file", "tls.client.ca.file"];
 const PEER_KEYS: [&str; 3] = ["tls.peer.certificate.file", "tls.peer.key.file", "tls.peer.ca.file"];
 
-/// The TLS of a node.
+/// A node's TLS settings, for clients and for other nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsConfig {
     /// The files of the client listener; `None` if it speaks plain HTTP.
@@ -21,23 +21,23 @@ pub struct TlsConfig {
     pub peer: Option<TlsFiles>,
 }
 
-/// The files of one listener.
+/// The paths of one listener's TLS certificate, private key and CA files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The listener.
+    /// Which listener the files are for.
     pub purpose: TlsPurpose,
     /// The node's certificate and those of intermediate authorities.
     pub certificate: PathBuf,
     /// The private key.
     pub key: PathBuf,
-    /// The authorities of the other side's certificates, if it is asked for one.
+    /// The CA certificates for verifying the certificate of a client or another node, if one is requested.
     pub authorities: Option<PathBuf>,
-    /// The time between two checks for new contents.
+    /// How often the TLS files are checked for changes, so that they can be reloaded.
     pub reload_interval: Duration,
 }
 
 impl TlsConfig {
-    /// Reads the keys, and checks the files.
+    /// Reads the `tls.*` configs, and validates the files that they name.
     pub(super) fn of(values: &Values<'_>) -> Result<Self, String> {
         let auth = match values.text("tls.client.auth") {
             "required" => ClientAuth::Required,
@@ -81,7 +81,7 @@ impl TlsFiles {
         Ok(Some(files))
     }
 
-    /// Reads the files, and may wait for the disk. The error names the key and the path.
+    /// Reads the PEM files, blocking on the disk. An error names the config and the file's path.
     pub(crate) fn read(&self) -> Result<Pem, String> {
         let read = |file| match self.named(file) {
             (key, Some(path)) => read_config_file(path).map_err(|error| format!("{key}: {}: {error}", path.display())),
@@ -94,7 +94,7 @@ impl TlsFiles {
         })
     }
 
-    /// Checks what [`TlsFiles::read`] has returned. The error names the key and the path.
+    /// Builds TLS settings from the PEM data that [`TlsFiles::read`] returned. An error names the config and the path.
     pub(crate) fn settings(&self, pem: &Pem) -> Result<TlsSettings, String> {
         TlsSettings::new(self.purpose, pem).map_err(|TlsError { file, reason }| {
             let (key, path) = self.named(file);

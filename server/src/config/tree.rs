@@ -2,10 +2,10 @@
 
 use toml::Value;
 
-/// Returns the keys and their values, as they would be written in a flag.
+/// Parses a TOML config file into dotted config names and their values, written as they would be for `--set`.
 ///
 /// # Errors
-/// The errors, with their lines if known.
+/// All problems in the file, with their line numbers if known.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Vec<String>> {
     let table = text.parse::<toml::Table>().map_err(|error| vec![describe(text, &error)])?;
     let mut entries = Vec::new();
@@ -16,7 +16,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Vec<String>> {
 
 fn describe(text: &str, error: &toml::de::Error) -> String {
     let line = error.span().map_or(1, |span| text.bytes().take(span.start).filter(|b| *b == b'\n').count() + 1);
-    let hint = "a text needs quotes here; a file of plain key=value lines is named *.properties";
+    let hint = "strings must be quoted in TOML; for plain key=value lines, name the file *.properties";
     format!("line {line}: {} ({hint})", error.message())
 }
 
@@ -34,7 +34,9 @@ fn flatten(name: &str, value: Value, entries: &mut Vec<(String, String)>, proble
     };
     match scalar {
         Some(text) => entries.push((name.to_owned(), text)),
-        None => problems.push(format!("{name}: a value is a text, a whole number, true, false, or a list of texts")),
+        None => {
+            problems.push(format!("{name}: the value must be a string, an integer, a boolean or a list of strings"))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The values of all keys, by their types.
+//! Typed access to configuration values that have already been validated.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use tidegate_types::Limits;
 
 use super::definition;
 
-/// Converts values whose kind was checked.
+/// Gives typed access to config values that have already been validated.
 pub(super) struct Values<'a> {
     pub(super) by_name: BTreeMap<&'static str, &'a str>,
 }

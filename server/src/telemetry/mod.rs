@@ -1,4 +1,4 @@
-//! Log lines on standard error, and the metrics of `/metrics`.
+//! Sets up logging to standard error, and the recorder for the metrics at `/metrics`.
 
 mod page;
 mod process;
@@ -16,7 +16,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{Config, LogFormat};
 
-/// The interval at which histograms are aggregated, so that they do not grow without requests for `/metrics`.
+/// The interval at which buffered histogram samples are aggregated, so that they do not pile up in memory when nobody
+/// requests `/metrics`.
 const UPKEEP: Duration = Duration::from_secs(5);
 
 /// The buckets of all histograms of seconds: from a sync on a fast disk to the longest long poll.
@@ -43,8 +44,8 @@ pub fn log_to_stderr(config: &Config) {
     };
 }
 
-/// Adds `openraft=off` to the filter, unless it names `openraft`. The library logs every step, and an error for each
-/// call to a node that is down. The node itself logs what an operator needs.
+/// Adds `openraft=off` to the filter, unless it names `openraft`. That Raft library logs every step, and an error for
+/// each request to a node that is down. The node itself logs what an operator needs.
 fn directives(log_level: &str) -> String {
     if log_level.contains("openraft") { log_level.to_owned() } else { format!("openraft=off,{log_level}") }
 }
@@ -53,7 +54,7 @@ fn wants_colour() -> bool {
     std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Returns the recorder of this process, which all nodes in a test share.
+/// Returns the process-wide metrics recorder, which all nodes in a test share.
 ///
 /// # Errors
 /// If another recorder is installed.

@@ -1,8 +1,8 @@
 //! The text of `/metrics`: the recorder's counts, and values that are read from the node and the system at each
 //! request.
 //!
-//! Series of topics are written here, because the recorder never removes a series. Every family of
-//! [`metric::DEFINITIONS`] exists from the start: a family without values has its `HELP` and `TYPE` lines.
+//! Per-topic series are written here, because the recorder would keep them after their topic is deleted. Every family
+//! of [`metric::DEFINITIONS`] exists from the start: a family without values has its `HELP` and `TYPE` lines.
 
 use std::collections::HashSet;
 use std::fmt::{Display, Write as _};
@@ -14,14 +14,15 @@ use tidegate_types::metric;
 
 use super::process;
 
-/// The most topics with series of their own. Each topic has five series, and Prometheus keeps all series in memory.
+/// The maximum number of topics with series of their own. Each topic has five series, and Prometheus keeps all series
+/// in memory.
 const TOPICS_MAX: usize = 1_000;
-/// The most partitions with series of their own, two for each.
+/// The maximum number of partitions with series of their own, two for each.
 const PARTITIONS_MAX: usize = 2_000;
-/// The most queues with series of their own, 15 for each.
+/// The maximum number of queues with series of their own, 15 for each.
 const QUEUES_MAX: usize = 1_000;
 
-/// Writes the page. There is no broker while the node starts.
+/// Renders the `/metrics` page. The broker's metrics are omitted while the node is starting.
 pub(super) fn text(
     recorder: &PrometheusHandle,
     broker: Option<&Gateway>,
@@ -54,14 +55,14 @@ pub(super) fn text(
     page.0
 }
 
-/// The memory of the requests and responses of both protocols.
+/// The bytes of memory held by HTTP and Kafka requests and responses in progress.
 fn in_flight_bytes(broker: &Gateway) -> usize {
     use LimitKind::*;
     let kinds = [Uploads, UploadReserve, Requests, Responses, KafkaFrames, KafkaReserve, KafkaRequests, KafkaResponses];
     kinds.into_iter().map(|kind| broker.limit(kind).whole().used()).sum()
 }
 
-/// The name of a group or a queue can have any character but control characters.
+/// Escapes a group or queue name for a Prometheus label, because such names can contain quotes and backslashes.
 fn escaped(name: &str) -> String {
     name.replace('\\', "\\\\").replace('"', "\\\"")
 }
@@ -70,7 +71,7 @@ fn escaped(name: &str) -> String {
 struct Page(String);
 
 impl Page {
-    /// Writes a family: its head and its samples by labels.
+    /// Writes a metric family: its `HELP` and `TYPE` lines, and one sample for each label set.
     fn family<V: Display>(&mut self, name: &str, samples: impl IntoIterator<Item = (String, V)>) {
         self.head(name);
         for (labels, value) in samples {
@@ -149,7 +150,7 @@ impl Page {
         self.family("tidegate_queue_stalled", stalled);
     }
 
-    /// Adds the heads of missing families.
+    /// Adds `HELP` and `TYPE` lines for the families that have no samples.
     fn complete(&mut self) {
         let there: HashSet<&str> = self
             .0

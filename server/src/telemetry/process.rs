@@ -12,12 +12,12 @@ use tidegate_types::time::SystemClock;
 /// its start.
 static STARTED_MS: LazyLock<i64> = LazyLock::new(|| SystemClock::new().wall().millis());
 
-/// Sets the start time.
+/// Records the current time as the process's start time for the metrics.
 pub(super) fn begin() {
     LazyLock::force(&STARTED_MS);
 }
 
-/// Returns the current values.
+/// Returns the name and current value of each process metric, such as CPU time and open files.
 pub(super) fn read() -> Vec<(&'static str, f64)> {
     let processor = clock_gettime(ClockId::ProcessCPUTime);
     let mut found = vec![

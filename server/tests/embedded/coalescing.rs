@@ -1,4 +1,4 @@
-//! Many small requests share batches and syncs, and waiting fetches get new records at once.
+//! Tests that many small requests share batches and syncs, and that waiting fetches get new records immediately.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes in this process with real HTTP on port 0 and a disk that a test can make fail.
+//! A test node that runs in this process, with a real HTTP listener on a free port and a disk that can be made to fail.
 
 use std::net::SocketAddr;
 use std::path::Path;

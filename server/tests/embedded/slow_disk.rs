@@ -1,5 +1,5 @@
-//! A disk that is much slower than the incoming requests: memory is limited, excess requests are refused at once, and
-//! no acknowledged record is lost.
+//! Tests a node whose disk is much slower than the incoming requests: memory stays bounded, excess requests are
+//! rejected immediately, and no acknowledged record is lost.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -17,7 +17,7 @@ use crate::node::TestNode;
 
 /// The environment variable that makes the test serve as the node.
 const CHILD: &str = "FAULTY_NODE";
-/// The beginning of the child's answers.
+/// The prefix of the child's response lines.
 const ANSWER: &str = "node: ";
 const CLIENTS: usize = 1_000;
 const PARTITIONS: u32 = 8;

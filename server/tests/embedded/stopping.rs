@@ -1,4 +1,4 @@
-//! What live readers see of a node between the beginning of its shutdown and the end of its listener.
+//! Tests what streaming readers see between the start of a node's shutdown and the closing of its listener.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! The tables of the guide that come from the node's definitions. `make docs` writes them.
+//! Generates the guide's reference tables from the definitions in the code, and checks that they are current. `make
+//! docs` writes them.
 
 use tidegate_server::config;
 use tidegate_tests::tables::{check_part, table};
@@ -33,17 +34,19 @@ fn node_keys() -> String {
         vec![format!("`{}`", d.name), default_of(d.name, d.default), d.kind.to_string(), d.description.to_owned()]
     };
     table(
-        &["key", "default", "takes", "meaning"],
+        &["key", "default", "valid values", "meaning"],
         config::DEFINITIONS.iter().chain(config::ISSUER_DEFINITIONS).map(row),
     )
 }
 
 fn cluster_configs() -> String {
     let row = |d: &cluster_config::ClusterConfigDefinition| {
-        let of = d.topic_config.map_or_else(|| d.description().to_owned(), |name| format!("`{name}`"));
-        vec![format!("`{}`", d.name), default_of(d.name, d.default()), of]
+        let meaning = d
+            .topic_config
+            .map_or_else(|| d.description().to_owned(), |name| format!("The default for the topic config `{name}`."));
+        vec![format!("`{}`", d.name), default_of(d.name, d.default()), meaning]
     };
-    table(&["config", "default", "default of"], cluster_config::DEFINITIONS.iter().map(row))
+    table(&["config", "default", "meaning"], cluster_config::DEFINITIONS.iter().map(row))
 }
 
 fn topic_configs() -> String {
@@ -56,7 +59,7 @@ fn topic_configs() -> String {
             d.effect.to_string(),
         ]
     };
-    table(&["config", "default", "takes", "meaning", "acts"], topic_config::DEFINITIONS.iter().map(row))
+    table(&["config", "default", "valid values", "meaning", "has an effect"], topic_config::DEFINITIONS.iter().map(row))
 }
 
 fn metrics() -> String {

@@ -1,4 +1,4 @@
-//! The votes of the metadata quorum on a real file system.
+//! Tests that the metadata quorum's votes are durable on a real file system.
 
 use std::collections::BTreeMap;
 

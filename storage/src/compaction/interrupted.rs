@@ -1,4 +1,5 @@
-//! Finishing a compaction that was interrupted: a start removes incomplete segments and installs complete ones.
+//! Recovers from an interrupted compaction at startup: removes compacted segments that are incomplete, and installs
+//! those that are complete.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +25,7 @@ pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Er
         let end = end_of_whole(io, &path, base)?;
         let logs: Vec<_> = files().filter(|(_, name)| name.ends_with(".log")).map(|(of, _)| of).collect();
         check_covered(io, directory, &path, &logs, base, end)?;
-        // The manifest describes the segments that are replaced.
+        // The manifest still describes the old segments, so their entries must be removed.
         forget(io, directory, base, end)?;
         for (_, covered) in files().filter(|(of, covered)| (base..end).contains(of) && !covered.ends_with(SWAP)) {
             remove_if_there(io, &directory.join(covered))?;
@@ -32,14 +33,14 @@ pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Er
         io.sync_dir(directory).map_err(Error::io("sync directory", directory))?;
         io.rename(&path, &directory.join(file_name(base, "log"))).map_err(Error::io("rename", &path))?;
         io.sync_dir(directory).map_err(Error::io("sync directory", directory))?;
-        tracing::info!(directory = %directory.display(), %base, %end, "installed what a compaction had written");
+        tracing::info!(directory = %directory.display(), %base, %end, "finished an interrupted compaction");
     }
     Ok(())
 }
 
-/// Refuses a compacted segment that cannot be made from the segments that it would replace. It is in the file at `path`
-/// and covers the offsets from `base` to `end`. No CRC covers offsets, so one flipped bit in its last batch could make
-/// it replace all following segments.
+/// Rejects a compacted segment whose offset range cannot have come from the segments that it would replace. The segment
+/// is in the file at `path` and covers the offsets from `base` to `end`. The check is needed because no CRC covers
+/// offsets: one flipped bit in the last batch could make the segment replace all later segments.
 fn check_covered(
     io: &dyn Io,
     directory: &Path,
@@ -50,21 +51,21 @@ fn check_covered(
 ) -> Result<(), Error> {
     let refuse = |reason: String| Err(Error::Corrupt { path: path.to_owned(), position: 0, reason });
     if !logs.iter().any(|of| *of >= end) {
-        return refuse(format!("it ends at offset {end}, and would cover the last segment, which is never compacted"));
+        return refuse(format!("the compacted segment ends at offset {end} and would replace the active segment"));
     }
     let Some(last) = logs.iter().filter(|of| (base..end).contains(*of)).max() else { return Ok(()) };
     match end_of_whole(io, &directory.join(file_name(*last, "log")), *last) {
         Ok(reaches) if reaches > end => {
-            refuse(format!("it ends at offset {end}, within the segment that begins at {last}"))
+            refuse(format!("the compacted segment ends at offset {end}, within the segment that begins at {last}"))
         }
-        // A damaged segment is no longer needed.
+        // Damage in the old segment does not matter, because that segment is being replaced.
         Ok(_) | Err(Error::Corrupt { .. }) => Ok(()),
         Err(Error::Io { source, .. }) if is_unreadable(&source) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// Removes the replaced segments from the manifest.
+/// Removes the segments that a compacted segment replaces from `segment-checkpoint`, the list of synced segments.
 fn forget(io: &dyn Io, directory: &Path, base: Offset, end: Offset) -> Result<(), Error> {
     let known = manifest::read(io, directory)?;
     let left: Vec<_> = known.iter().copied().filter(|known| !(base..end).contains(&known.base)).collect();
@@ -75,14 +76,15 @@ fn forget(io: &dyn Io, directory: &Path, base: Offset, end: Offset) -> Result<()
 /// Segment files with their base offsets, in order.
 type Files = Vec<(Offset, PathBuf)>;
 
-/// The segment files of a log as [`finish_interrupted`] would leave them. `segments` are the files with the names of
-/// segments.
+/// Lists a log's segment files as they will be once [`finish_interrupted`] has completed an interrupted compaction.
+/// `segments` are the existing `.log` files.
 pub(crate) fn with_swaps(io: &dyn Io, directory: &Path, segments: Files) -> Result<Files, Error> {
     let (segments, refused) = with_good_swaps(io, directory, segments)?;
     refused.into_iter().next().map_or(Ok(segments), Err)
 }
 
-/// As [`with_swaps`], without the compacted segments that [`finish_interrupted`] would refuse, and with their errors.
+/// Like [`with_swaps`], but omits the compacted segments that [`finish_interrupted`] would reject, and also returns the
+/// errors for those segments.
 pub(crate) fn with_good_swaps(
     io: &dyn Io,
     directory: &Path,
@@ -111,7 +113,7 @@ pub(crate) fn with_good_swaps(
     Ok((segments, refused))
 }
 
-/// The offset after the last batch of a file that was complete and synced when it got its name.
+/// Returns the offset after the last batch of a file that was complete and synced before it was renamed.
 fn end_of_whole(io: &dyn Io, path: &Path, base: Offset) -> Result<Offset, Error> {
     let file = io.open(path).map_err(Error::io("open", path))?;
     let corrupt = |position, reason| Error::Corrupt { path: path.to_owned(), position, reason };
@@ -128,7 +130,7 @@ fn end_of_whole(io: &dyn Io, path: &Path, base: Offset) -> Result<Offset, Error>
     .map_err(Error::io("read", path))?;
     match damage {
         Some(reason) => Err(corrupt(position, reason)),
-        None if end == base => Err(corrupt(0, "it holds no batch".to_owned())),
+        None if end == base => Err(corrupt(0, "the file contains no batch".to_owned())),
         None => Ok(end),
     }
 }

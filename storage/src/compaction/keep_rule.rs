@@ -1,4 +1,4 @@
-//! Which records compaction keeps.
+//! Decides which records compaction keeps and which it removes.
 
 use std::cell::Cell;
 
@@ -6,29 +6,33 @@ use tidegate_types::{Offset, Record, Timestamp};
 
 use super::key_map::KeyMap;
 
-/// The rule of one run.
+/// Decides which records one compaction run keeps.
 #[derive(Debug)]
 pub(crate) struct KeepRule {
     /// The latest offset of each key between the first dirty offset and `end`.
     pub(crate) latest: KeyMap,
-    /// All records from this offset on stay.
+    /// The offset at which this compaction stops. All records at or above it are kept.
     pub(crate) end: Offset,
-    /// Tombstones with an earlier horizon are removed.
+    /// The current time. A tombstone is removed once its delete horizon (the end of its `delete.retention.ms`) is
+    /// before this time.
     pub(crate) now: Timestamp,
-    /// Tombstones from this offset on stay, whatever their horizon is.
+    /// Tombstones at or above this offset are kept even if their delete horizon has passed.
     pub(crate) tombstones_from: Offset,
-    /// The earliest horizon of the tombstones that have stayed. One without a horizon counts as the latest time.
+    /// The earliest delete horizon (the time at which a tombstone may be removed) among the tombstones kept so far. It
+    /// is used to schedule the next compaction. A tombstone without a horizon counts as having the latest possible
+    /// time.
     pub(crate) first_kept_horizon: Cell<Option<Timestamp>>,
 }
 
 impl KeepRule {
-    /// Whether `record` stays. `horizon` is the delete horizon of its batch.
+    /// Whether compaction keeps `record`. `horizon` is the delete horizon of the record's batch: the time after which
+    /// the batch's tombstones may be removed.
     pub(crate) fn keeps(&self, record: &Record<'_>, horizon: Option<Timestamp>) -> bool {
         if record.offset >= self.end {
             return true;
         }
-        // A batch gets its horizon when it is first compacted. From then on there are no older records of the
-        // tombstone's key.
+        // A batch gets its delete horizon when it is first compacted. From then on, the log has no older records with
+        // the tombstone's key.
         let is_expired = record.offset < self.tombstones_from && horizon.is_some_and(|horizon| horizon < self.now);
         let stays = self.is_latest(record) && (record.value.is_some() || !is_expired);
         if stays && record.value.is_none() {
@@ -38,8 +42,8 @@ impl KeepRule {
         stays
     }
 
-    /// Whether `record` is the last one of its key. Records without a key are older than the topic's compaction, and do
-    /// not count.
+    /// Whether `record` is the latest record with its key. False for a record without a key, which must have been
+    /// written before compaction was enabled for the topic.
     pub(crate) fn is_latest(&self, record: &Record<'_>) -> bool {
         record.key.is_some_and(|key| self.latest.latest(key).is_none_or(|latest| latest <= record.offset))
     }
@@ -51,7 +55,8 @@ mod tests {
 
     use super::*;
 
-    /// The latest record of each key stays, tombstones until their horizon, and everything after the run's end.
+    /// Compaction keeps the latest record of each key, tombstones until their delete horizon, and all records after the
+    /// run's end offset.
     #[test]
     fn the_latest_records_stay() {
         let offset = |n| Offset::new(n).unwrap();

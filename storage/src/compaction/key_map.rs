@@ -1,24 +1,23 @@
-//! The latest offset of each key, in bounded memory.
+//! The hash table in which compaction tracks the latest offset of each key, using a bounded amount of memory.
 //!
-//! A slot has a 128-bit hash of the key, and the offset. The hash function (SipHash-1-3) has a random key for each run,
-//! so clients cannot choose record keys with equal hashes. Among the 5,000,000 keys of a full default map, two have the
-//! same hash once in 10^25 runs. The older record of the two would then be lost.
+//! A slot holds the offset and a 128-bit hash of the key, not the key itself. The hash function (SipHash-1-3) is seeded
+//! randomly for each run, so clients cannot choose record keys that collide. Among the 5,000,000 keys of a full map of
+//! the default size, a collision occurs once in 10^25 runs. The older of the two records would then be lost.
 
 use std::hash::Hasher as _;
 
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use tidegate_types::Offset;
 
-/// Size of a slot.
 const SLOT_BYTES: usize = 24;
 
-/// At most this many of ten slots are used. Searching a fuller table takes long.
+/// The maximum load factor, in tenths. Lookups in a fuller table are slow.
 const FILLED_OF_TEN: usize = 8;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Slot {
     hash: [u64; 2],
-    /// The offset + 1; 0 for a free slot.
+    /// The key's latest offset plus 1, so that 0 can mark a free slot.
     offset: u64,
 }
 
@@ -39,8 +38,7 @@ impl std::fmt::Debug for KeyMap {
 }
 
 impl KeyMap {
-    /// A map that needs at most `bytes` bytes, and no more than `records` records with different keys need. `seed` must
-    /// be random.
+    /// Creates a map that is sized for `records` distinct keys, but uses at most `bytes` bytes. `seed` must be random.
     pub(crate) fn new(bytes: usize, records: u64, seed: &[u8; 16]) -> Self {
         let needed =
             usize::try_from(records).unwrap_or(usize::MAX).saturating_mul(10).div_ceil(FILLED_OF_TEN).saturating_add(1);
@@ -49,7 +47,7 @@ impl KeyMap {
         Self { hasher: SipHasher13::new_with_key(seed), slots: vec![Slot::default(); slots], keys: 0, keys_max }
     }
 
-    /// The number of keys that can be added.
+    /// The number of keys that can still be added before the map is full.
     pub(crate) fn room(&self) -> usize {
         self.keys_max - self.keys
     }
@@ -81,7 +79,7 @@ impl KeyMap {
         [hash.h1, hash.h2]
     }
 
-    /// The slot with this hash, or the free one for it. There is always a free slot.
+    /// Finds the slot that holds this hash, or the free slot where it belongs. There is always a free slot.
     fn find(&self, hash: [u64; 2]) -> usize {
         let slots = self.slots.len() as u64;
         // The remainder is smaller than `slots`, which is a `usize`.

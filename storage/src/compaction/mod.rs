@@ -1,4 +1,4 @@
-//! Compaction: keeps only the latest record of each key, at its offset.
+//! Log compaction keeps only the latest record of each key. The remaining records keep their offsets.
 //!
 //! ```text
 //!   first dirty            run's end     active segment       before the first dirty offset, each key has one record
@@ -14,13 +14,14 @@
 //!                    5 rename it to <base>.log, sync dir
 //! ```
 //!
-//! The last batch of the rewritten segments stays, without records if necessary. So a segment still ends where the next
-//! one begins, the log's end never moves, and a reader finds a batch after every offset. Offsets may be missing within
-//! a compacted segment. An entry in `cleaner-offset-checkpoint` records this before the first such segment is
-//! installed; in a log without this entry, missing offsets still count as damage.
+//! The last batch of the rewritten segments is always kept, as an empty batch if all its records are removed. As a
+//! result, a segment still ends where the next one starts, the log end offset never moves, and a reader finds a batch
+//! after every offset. A compacted segment may have offset gaps. The log gets an entry in `cleaner-offset-checkpoint`
+//! before its first compacted segment is installed; in a log without that entry, offset gaps are treated as damage.
 //!
-//! A run ends at the last stable offset. Aborted records replace no key, and go. Committed batches lose their
-//! transactional bit, and markers go. Segments are installed oldest first, so no batch outlives a marker that it needs.
+//! A run stops at the last stable offset. Aborted records are removed, and never supersede an earlier record with the
+//! same key. Committed batches lose their transactional bit, and transaction markers are removed. Segments are
+//! installed oldest first, so a marker is never removed while a batch still depends on it.
 
 mod interrupted;
 mod keep_rule;

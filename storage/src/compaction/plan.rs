@@ -1,4 +1,4 @@
-//! Which segments are compacted, and when.
+//! Decides when a log is compacted, and which of its segments are included.
 
 use std::ops::Range;
 
@@ -9,21 +9,22 @@ use crate::segment::arrivals::Arrivals;
 /// The topic configs for compaction.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CompactionPolicy {
-    /// `min.cleanable.dirty.ratio`: the share of a log that must be dirty before it is compacted.
+    /// `min.cleanable.dirty.ratio`: the fraction of a log that must be dirty (not yet compacted) before compaction
+    /// runs.
     pub dirty_ratio_min: f64,
-    /// `min.compaction.lag.ms`: the age of a segment's last append before the segment is compacted.
+    /// `min.compaction.lag.ms`: how long after its last append a segment becomes eligible for compaction.
     pub lag_ms_min: i64,
     /// `max.compaction.lag.ms`: when the first append to the oldest dirty segment is older than this, the log is
     /// compacted, whatever its dirty ratio is.
     pub lag_ms_max: i64,
     /// `delete.retention.ms`: how long tombstones stay after they were first compacted.
     pub delete_retention_ms: i64,
-    /// Tombstones from this offset on stay after that time too, because another replica may still have the values that
-    /// they delete.
+    /// Tombstones at or above this offset are kept even after `delete.retention.ms`, because another replica may still
+    /// have the values that they delete.
     pub tombstones_from: Offset,
     /// `segment.bytes`: the largest size of a compacted segment.
     pub segment_bytes: u64,
-    /// Bytes between two index entries.
+    /// `index.interval.bytes`: the bytes of log data between two entries of the offset index.
     pub index_interval_bytes: u64,
 }
 
@@ -41,7 +42,7 @@ impl From<&TopicConfig> for CompactionPolicy {
     }
 }
 
-/// What the plan needs to know of a segment.
+/// The properties of a segment that are needed to plan a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SegmentSummary {
     pub(crate) base: Offset,
@@ -49,8 +50,8 @@ pub(crate) struct SegmentSummary {
     pub(crate) arrivals: Arrivals,
 }
 
-/// The number of segments that may be compacted: sealed ones below the high watermark, up to the first that is too
-/// young. The last segment is the active one.
+/// Counts the leading segments that may be compacted: sealed segments below the high watermark, up to the first one
+/// that is younger than `min.compaction.lag.ms`. The last of `segments` is the active segment.
 pub(crate) fn compactable(
     segments: &[SegmentSummary],
     high_watermark: Offset,
@@ -62,17 +63,17 @@ pub(crate) fn compactable(
     segments.windows(2).take_while(may).count()
 }
 
-/// Why a log should be compacted.
+/// How urgently a log needs compaction: how much of it is uncompacted, and whether compaction is overdue.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct DirtyRatio {
-    /// The share of the bytes that were never compacted, from 0 to 1.
+    /// The fraction of the bytes that have never been compacted, from 0 to 1.
     pub ratio: f64,
-    /// Whether `max.compaction.lag.ms` is over.
+    /// Whether `max.compaction.lag.ms` has been exceeded.
     pub is_overdue: bool,
 }
 
-/// Whether the first `end` segments should be compacted. Those with offsets from `first_dirty` on are dirty. `None` if
-/// it is not worth it.
+/// Returns the dirty ratio of the first `end` segments, or `None` if compaction is not due. A segment is dirty if it
+/// has offsets at or above `first_dirty`.
 pub(crate) fn dirt(
     segments: &[SegmentSummary],
     end: usize,
@@ -87,7 +88,7 @@ pub(crate) fn dirt(
     if dirty_bytes == 0 {
         return None;
     }
-    // Integers below 2^53 are exact.
+    // An `f64` represents integers below 2^53 exactly.
     #[expect(clippy::cast_precision_loss, reason = "a ratio needs no more digits")]
     let ratio = dirty_bytes as f64 / all_bytes as f64;
     let oldest = segments[dirty]
@@ -100,7 +101,8 @@ pub(crate) fn dirt(
     (ratio > policy.dirty_ratio_min || is_overdue).then_some(DirtyRatio { ratio, is_overdue })
 }
 
-/// The dirty segments among the first `end`: those with offsets from `first_dirty` on.
+/// Returns the index range of the dirty (not yet compacted) segments among the first `end` segments. A segment is dirty
+/// if it has offsets at or above `first_dirty`.
 pub(crate) fn dirty(segments: &[SegmentSummary], end: usize, first_dirty: Offset) -> Range<usize> {
     let clean = segments[..segments.len().min(end + 1)]
         .partition_point(|segment| segment.base <= first_dirty)
@@ -108,7 +110,8 @@ pub(crate) fn dirty(segments: &[SegmentSummary], end: usize, first_dirty: Offset
     clean.min(end)..end
 }
 
-/// Groups of neighbouring segments that fit into one segment, by their bytes and by the range of their offsets.
+/// Divides the first `end` segments into groups of adjacent segments. Each group's size and offset range fit into one
+/// segment.
 pub(crate) fn groups(segments: &[SegmentSummary], end: usize, policy: &CompactionPolicy) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0_u64;

@@ -1,21 +1,22 @@
-//! Limits the reads and writes of compaction, and cancels it.
+//! Throttles the disk I/O of a compaction run, and lets the run be cancelled while it waits.
 
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// The longest sleep before the cancellation is checked again.
+/// The longest time that a throttled compaction sleeps before it checks whether it was cancelled.
 const NAP: Duration = Duration::from_millis(50);
-/// Unused time is saved for at most this long. A delayed run therefore does not catch up all at once.
+/// The limit on unused I/O allowance that a throttled compaction can save up, expressed as time at the full rate. It
+/// keeps a delayed compaction from catching up in one burst.
 const SAVED: Duration = Duration::from_secs(1);
 
-/// Limits the bytes that a run reads and writes per second.
+/// Limits the bytes that a compaction run reads and writes per second.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     stop: Arc<AtomicBool>,
     bytes_per_second: u64,
-    /// When the bytes so far are within the limit.
+    /// The time until which the compaction run must wait for the bytes counted so far to be within the rate limit.
     paid_at: Cell<Instant>,
 }
 
@@ -24,14 +25,14 @@ impl RateLimiter {
         Self { stop, bytes_per_second: bytes_per_second.max(1), paid_at: Cell::new(Instant::now()) }
     }
 
-    /// Whether the run was cancelled.
+    /// Whether the compaction run was cancelled.
     pub(crate) fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 
-    /// Counts `bytes`, and waits until they are within the limit or the run is cancelled.
+    /// Counts `bytes` of compaction I/O, and sleeps until the rate is within the limit or the compaction is cancelled.
     pub(crate) fn spend(&self, bytes: u64) {
-        // Kafka's largest number means no limit.
+        // As in Kafka, the largest value means no limit.
         if self.bytes_per_second >= i64::MAX.unsigned_abs() {
             return;
         }

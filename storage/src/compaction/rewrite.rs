@@ -1,4 +1,4 @@
-//! Rewriting neighbouring segments as one, with the records that stay.
+//! Rewrites a group of adjacent segments as one segment that contains only the records that compaction keeps.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::segment::manifest::ManifestEntry;
 use crate::segment::{ActiveSegment, IndexFiles, Segment};
 use crate::transactions::{AbortedBatches, AbortedList};
 
-/// Bytes that are collected before a write.
+/// How many bytes of compacted batches are buffered before they are written to the file.
 const WRITE_BYTES: usize = 1 << 20;
 /// Bytes that are written between two syncs. Syncing a gigabyte at once would delay the syncs of other logs.
 const SYNC_BYTES: u64 = 32 << 20;
@@ -32,36 +32,37 @@ pub struct Compacted {
     pub(crate) segment: Arc<Segment>,
     pub(crate) manifest_entry: ManifestEntry,
     pub(crate) indexes: IndexFiles,
-    /// The path of the file until it is installed.
+    /// The file's temporary path, which it has until it replaces the old segments.
     pub(crate) path: PathBuf,
-    /// No batch below this offset belongs to a transaction any more.
+    /// The offset below which no transactional batch is left after this compaction, which removes aborted batches and
+    /// turns committed batches into ordinary ones.
     pub(crate) cleaned_end: Offset,
-    /// The last record that it lacks although no later one has replaced it.
+    /// The last tombstone or keyless record that this compaction removed. Unlike other removed records, these were not
+    /// superseded by a later record.
     pub last_removal: Option<Removal>,
 }
 
 /// A tombstone, or a record without a key, that compaction has removed.
 #[derive(Debug, Clone, Copy)]
 pub struct Removal {
-    /// The epoch in which it was written.
+    /// The leader epoch in which the record was written.
     pub epoch: LeaderEpoch,
-    /// Its offset.
     pub offset: Offset,
 }
 
 impl Compacted {
-    /// Size of the segments that it replaces, in bytes.
+    /// The total size of the segments that this segment replaces, in bytes.
     pub fn bytes_in(&self) -> u64 {
         self.replaces.iter().map(|segment| segment.bytes()).sum()
     }
 
-    /// Size in bytes.
+    /// The size of the compacted segment, in bytes.
     pub fn bytes_out(&self) -> u64 {
         self.segment.bytes()
     }
 }
 
-/// The arrivals of the replaced segments, for the segment that replaces them.
+/// Merges the first and last append times of `segments`, for the compacted segment that replaces them.
 pub(crate) fn arrivals_of(segments: &[Arc<Segment>]) -> Arrivals {
     segments.iter().fold(Arrivals::NONE, |arrivals, segment| arrivals.join(segment.arrivals.get()))
 }
@@ -76,13 +77,14 @@ pub(crate) struct LogDirectory {
 /// The result of rewriting a group of segments.
 pub(crate) enum RewriteResult {
     Compacted(Compacted),
-    /// No record can be removed.
+    /// The segments stay unchanged, because none of their records can be removed.
     Same,
-    /// The run was cancelled.
+    /// The compaction run was cancelled.
     Stopped,
 }
 
-/// Rewrites `group` as one segment. A failed attempt leaves a file that the next attempt or the next start removes.
+/// Compacts the adjacent segments in `group` into one segment. A failed attempt leaves a file that the next attempt or
+/// the next startup removes.
 pub(crate) fn rewrite(
     LogDirectory { disk, directory }: &LogDirectory,
     group: &[Arc<Segment>],
@@ -112,8 +114,8 @@ pub(crate) fn rewrite(
         let aborted = aborted.batches_in(segment.offsets());
         let went_through = each_batch(segment, &opened, pace, &mut |batch| {
             let left = retained(batch, rule, &aborted, horizon, &mut last_removal).map_err(ScanError::Batch)?;
-            // This batch follows the removed one, which is therefore not the last of the group and can go, even if it
-            // had no records.
+            // This batch follows the dropped batch, so the dropped batch is not the last of the group and can be
+            // removed, even if it was already empty.
             is_changed |= dropped.is_some();
             match left {
                 Retained::Whole => {
@@ -146,7 +148,7 @@ pub(crate) fn rewrite(
     let end = group.last().and_then(|last| last.end()).unwrap_or(base);
     let (manifest_entry, indexes) = segment.indexes(end);
     let sealed = segment.seal(disk, end, Some(&manifest_entry), true);
-    // From now on these names may belong to other files.
+    // Keep the files open, because from now on their paths may refer to other files.
     sealed.pin(segment.opened());
     for (old, opened) in group.iter().zip(pins) {
         old.pin(opened);
@@ -162,7 +164,8 @@ pub(crate) fn rewrite(
     }))
 }
 
-/// What stays of a batch. No reader has got an aborted record, so its removal does not count for `last_removal`.
+/// Returns the part of a batch that compaction keeps. `last_removal` tracks the last removed tombstone or keyless
+/// record. Aborted records do not count for it, because read-committed readers never received them.
 fn retained(
     batch: &StoredBatch,
     rule: &KeepRule,
@@ -197,7 +200,7 @@ struct Writer<'a> {
     file: Arc<dyn File>,
     room: &'a FreeSpaceGuard,
     pace: &'a RateLimiter,
-    /// Counts the batches, before they are written.
+    /// Tracks the size and indexes of the batches, including those that are still buffered.
     segment: ActiveSegment,
     buffer: Vec<u8>,
     written: u64,
@@ -229,24 +232,24 @@ impl Writer<'_> {
 
     fn finish(mut self) -> Result<Self, Error> {
         self.write()?;
-        // If a start finishes the compaction, it takes the arrivals from the file's time.
+        // If recovery has to finish this compaction, it estimates arrival times from the file's modification time.
         self.segment.date_file();
         self.sync()?;
         Ok(self)
     }
 }
 
-/// Why a scan has ended.
+/// Why reading through a segment's batches ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScanEnd {
     Ended,
-    /// The callback needed no more batches.
+    /// The callback stopped the scan early, because it needed no more batches.
     Broken,
-    /// The run was cancelled.
+    /// The compaction run was cancelled.
     Stopped,
 }
 
-/// An error in the callback of a scan.
+/// An error from the callback that receives each batch of a segment.
 pub(crate) enum ScanError {
     Batch(BatchError),
     Error(Error),

@@ -1,5 +1,5 @@
-//! Compacts one log: finds the latest offset of each key, and rewrites segments. Runs on its own thread, while the log
-//! is written.
+//! Runs one compaction of a log: finds the latest offset of each key, then rewrites the segments. It runs on its own
+//! thread while the log continues to accept appends.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -28,11 +28,12 @@ pub struct Compactor {
     home: LogDirectory,
     shared: Arc<SegmentList>,
     note: CheckpointEntry,
-    /// When a tombstone can be removed next, in ms since 1970. It is in the past until a run has looked at all.
+    /// The next time at which a tombstone can be removed, in ms since 1970. It lies in the past until a compaction run
+    /// has examined all tombstones.
     tombstones_due: Arc<AtomicI64>,
 }
 
-/// The settings of one run.
+/// The settings of one compaction run.
 #[derive(Debug, Clone)]
 pub struct CompactionRun {
     /// The topic's configs.
@@ -41,17 +42,17 @@ pub struct CompactionRun {
     pub high_watermark: Offset,
     /// The current time.
     pub now: Moment,
-    /// Memory for the map of keys, in bytes.
+    /// The memory limit for the map from each key to its latest offset, in bytes.
     pub map_bytes: usize,
-    /// A random number for the hash function of the map.
+    /// A random seed for hashing record keys, so that clients cannot choose keys that collide.
     pub seed: [u8; 16],
-    /// The limit for reads and writes together.
+    /// The throttle for the compaction's disk reads and writes combined, in bytes per second.
     pub io_bytes_per_second: u64,
-    /// Cancels the run when it is set.
+    /// Cancels the compaction run when it is set.
     pub stop: Arc<AtomicBool>,
 }
 
-/// What a run has changed.
+/// What a compaction run has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompactionReport {
     /// The number of replaced segments.
@@ -72,12 +73,13 @@ impl CompactionReport {
     }
 }
 
-/// The result of a run.
+/// The result of a compaction run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CompactionResult {
-    /// The run is complete.
+    /// The compaction run is complete.
     Done(CompactionReport),
-    /// The run was cancelled, or the log was trimmed, truncated or closed. Segments that were installed before stay.
+    /// The compaction run was cancelled, or the log was truncated, was closed, or had its oldest segments deleted.
+    /// Segments that were already installed remain.
     Cancelled,
 }
 
@@ -86,7 +88,7 @@ impl Compactor {
         Self { home, shared, note, tombstones_due: Arc::default() }
     }
 
-    /// Why the log should be compacted; `None` if it should not.
+    /// Checks whether the log is due for compaction. Returns its dirty ratio if so, and `None` otherwise.
     pub fn compaction_due(&self, policy: &CompactionPolicy, high_watermark: Offset, now: Moment) -> Option<DirtyRatio> {
         let facts = facts(&self.shared.segments.load());
         let wall = now.wall;
@@ -97,15 +99,16 @@ impl Compactor {
         })
     }
 
-    /// Whether the active segment has to be sealed, because its first record has reached `max.compaction.lag.ms`.
+    /// Whether the log must roll so that the active segment can be compacted, because that segment's first record has
+    /// reached `max.compaction.lag.ms`.
     pub fn is_active_overdue(&self, policy: &CompactionPolicy, now: Moment) -> bool {
         let segments = self.shared.segments.load();
         let arrivals = segments.last().filter(|active| active.bytes() > 0).map(|active| active.arrivals.get());
         arrivals.is_some_and(|it| self.shared.clock.time(now).millis().saturating_sub(it.first) > policy.lag_ms_max)
     }
 
-    /// A tombstone has a key, which may be personal data too. So a log with a maximum lag is compacted for its
-    /// tombstones alone.
+    /// Whether a compaction run is due just to remove expired tombstones. This applies only if `max.compaction.lag.ms`
+    /// is set: a tombstone still contains its key, which may itself be personal data.
     fn has_due_tombstones(
         &self,
         facts: &[SegmentSummary],
@@ -119,13 +122,14 @@ impl Compactor {
             && self.tombstones_due.load(Ordering::Relaxed) < now.millis()
     }
 
-    /// The offset up to which the log is compacted. It has no value that a tombstone below this offset deletes.
+    /// The offset up to which the log is compacted. All values deleted by tombstones below this offset have been
+    /// removed.
     pub fn compacted_end(&self) -> Offset {
         self.first_dirty(&facts(&self.shared.segments.load()))
     }
 
-    /// Compacts all segments that may be compacted. `install` installs a compacted segment, and returns false if the
-    /// log has changed so that it cannot.
+    /// Compacts all eligible segments. The `install` callback puts a compacted segment into the log, or returns false
+    /// if a concurrent change to the log prevents that.
     ///
     /// # Errors
     /// [`Error::Io`], [`Error::Corrupt`], and the errors of `install`. The log may then be partly compacted, but it is
@@ -138,7 +142,7 @@ impl Compactor {
         let begins_at = self.shared.log_start();
         let truncations = self.shared.truncations();
         match self.run(round, truncations, install) {
-            // The files of its segments have changed.
+            // A truncation changed the segment files during the run.
             Err(_) if self.shared.truncations() != truncations => Ok(CompactionResult::Cancelled),
             // A trim has removed the file.
             Err(error) if error.is_missing() && begins_at < self.shared.log_start() => Ok(CompactionResult::Cancelled),
@@ -172,8 +176,8 @@ impl Compactor {
             return Ok(CompactionResult::Cancelled);
         };
         if self.note.find().is_none() {
-            // This must be saved before the first segment with missing offsets is installed. Otherwise the next start
-            // would refuse the log.
+            // This must be saved before the first segment with missing offsets is installed. Otherwise the next startup
+            // would reject the log.
             self.note.set(first_dirty)?;
         }
         let horizon = Timestamp::from_millis(round.now.wall.millis().saturating_add(round.policy.delete_retention_ms));
@@ -193,20 +197,20 @@ impl Compactor {
                 Ok(true) => {}
                 Ok(false) => return Ok(CompactionResult::Cancelled),
                 Err(error) => {
-                    // If this fails, the next start removes the file.
+                    // If this fails, the next startup removes the file.
                     let _ = self.clear(group);
                     return Err(error);
                 }
             }
         }
-        // A truncation lowers the entry, and must not be undone.
+        // A concurrent truncation lowers the first dirty offset, and this run must not raise it again.
         let _files = self.shared.lock_files();
         if self.shared.truncations() != truncations {
             return Ok(CompactionResult::Cancelled);
         }
         self.note.set(rule.end)?;
 
-        // The lag spaces the runs, also while another replica still needs a tombstone that is due.
+        // Wait for the maximum lag (at most a day) between runs, even if an expired tombstone was kept for a replica.
         let due = rule.first_kept_horizon.get().map_or(i64::MAX, |first| first.min(horizon).millis());
         self.tombstones_due.store(
             due.max(round.now.wall.millis().saturating_add(round.policy.lag_ms_max.min(DAY_MS))),
@@ -225,7 +229,7 @@ impl Compactor {
         let bytes_in = compacted.bytes_in();
         let bytes_out = compacted.bytes_out();
         let installed = install(compacted);
-        // These segments were not replaced, so their names still belong to their files.
+        // Unpin the segments that were not replaced, because their paths still refer to their own files.
         let segments = self.shared.segments.load();
         for old in group.iter().filter(|old| segments.iter().any(|segment| Arc::ptr_eq(segment, old))) {
             old.unpin();
@@ -241,13 +245,14 @@ impl Compactor {
         Ok(true)
     }
 
-    /// Removes the file of a compacted segment that is not installed.
+    /// Removes the temporary file of a compacted segment that will not be added to the log.
     fn clear(&self, group: &[Arc<Segment>]) -> Result<(), Error> {
         remove_if_there(self.home.disk.io.as_ref(), &self.home.directory.join(file_name(group[0].base, CLEANED)))
     }
 
-    /// The first offset that is not compacted. A saved offset after the active segment's first one is wrong and
-    /// ignored.
+    /// Returns the first offset that is not compacted, according to the checkpoint. Returns the log start offset if the
+    /// saved offset is missing, lies before the log start, or is invalid because it lies above the active segment's
+    /// base offset.
     fn first_dirty(&self, facts: &[SegmentSummary]) -> Offset {
         let active = facts.last().map_or(Offset::ZERO, |active| active.base);
         self.note.find().filter(|noted| *noted <= active).unwrap_or(Offset::ZERO).max(self.shared.log_start())
@@ -308,7 +313,7 @@ fn map_keys(
             if header.last_offset() < first_dirty || aborted.hides(header) {
                 return Ok(ControlFlow::Continue(()));
             }
-            // Of a partly trimmed batch, only the rest counts.
+            // If the batch is partly trimmed, count only its remaining records.
             let dirty = header.last_offset().next().since(header.first_offset().max(first_dirty));
             if dirty.min(u64::from(header.record_count.unsigned_abs())) > rule.latest.room() as u64 {
                 rule.end = header.first_offset();
@@ -330,7 +335,8 @@ fn map_keys(
     }
     if rule.end < end && rule.end <= first_dirty {
         let reason = format!(
-            "the keys of the batch at offset {} do not fit into {} bytes of memory (log.cleaner.dedupe.buffer.size)",
+            "the keys of the batch at offset {} do not fit into {} bytes of memory; increase \
+             log.cleaner.dedupe.buffer.size",
             rule.end, round.map_bytes
         );
         return Err(Error::Compaction { reason });

@@ -1,5 +1,6 @@
-//! Checkpoints: text files in the data directory with one offset for each partition. The format is Kafka's: a line with
-//! the version, a line with the number of entries, then one entry a line. A file is replaced atomically.
+//! Reads and writes offset checkpoints: text files in the data directory that store one offset for each partition. The
+//! format is Kafka's: a line with the version, a line with the number of entries, then one entry per line. Each write
+//! replaces the file atomically.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,22 +13,24 @@ use tidegate_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use crate::Error;
 use crate::io::{Io, read_small, write_atomically};
 
-/// The file of recovery points. All records below an entry's offset are synced.
+/// The name of the checkpoint file that stores each partition's recovery point, the offset below which all records are
+/// synced.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 
-/// The file of high watermarks. All records below an entry's offset were readable.
+/// The name of the checkpoint file that stores each partition's high watermark.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 
-/// The file of log starts. All records below an entry's offset were deleted by a trim or by retention.
+/// The name of the checkpoint file that stores each partition's log start offset.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 
-/// A wrong digit would delete records, bring back deleted ones, or make a replica keep records that were never
-/// acknowledged. So the last entry of a file has this topic, and as its offset the CRC-32C of the other entries' lines.
-/// Other programs ignore the entry or remove it. A file without it is accepted. [`RECOVERY_POINT`] has none, because
-/// its entries are checked against the logs.
+/// The pseudo-topic of a checkpoint's last entry, whose offset field holds the CRC-32C of the other entries' lines.
+///
+/// Without a checksum, one wrong digit could delete records, bring back deleted records, or make a replica keep records
+/// that were never acknowledged. Other programs ignore or remove the entry, and a file without it is accepted.
+/// [`RECOVERY_POINT`] has no checksum, because its entries are checked against the logs.
 const CHECKSUM: &str = "__checksum";
 
-/// The file of first dirty offsets. All records below an entry's offset were compacted.
+/// The name of the checkpoint file that stores the offset up to which each partition has been compacted.
 pub const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
 
 /// One checkpoint file and its entries. A change is durable when the call that made it returns.
@@ -36,7 +39,7 @@ pub(crate) struct OffsetCheckpoint {
     io: Arc<dyn Io>,
     path: PathBuf,
     offsets: Mutex<BTreeMap<TopicPartition, Offset>>,
-    /// A write has failed, so the file may hold the old or the new entries.
+    /// Whether the last write failed, in which case the file may hold either the old or the new entries.
     is_in_doubt: AtomicBool,
 }
 
@@ -50,7 +53,7 @@ impl OffsetCheckpoint {
         Ok(Self { io, path, offsets: Mutex::new(offsets), is_in_doubt: AtomicBool::new(false) })
     }
 
-    /// Reads a file whose entries can be lost without harm. A damaged file has no entries.
+    /// Reads a checkpoint whose entries can safely be lost. A damaged file is treated as empty.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -64,34 +67,34 @@ impl OffsetCheckpoint {
         }
     }
 
-    /// Reads a file whose entries may be too low without harm, but must not be lost. They are all 0 if the checksum is
-    /// wrong.
+    /// Reads a checkpoint file. If its checksum is wrong, keeps the listed partitions but resets their offsets to 0.
+    /// This suits a checkpoint in which a missing entry does harm, but an offset that is too low does not.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::open`].
+    /// Same as [`OffsetCheckpoint::open`].
     pub(crate) fn open_or_reset(io: Arc<dyn Io>, path: PathBuf) -> Result<Self, Error> {
         let opened = Self::open(Arc::clone(&io), path.clone());
         let Err(Error::Corrupt { .. }) = opened else { return opened };
         let bytes = read_small(io.as_ref(), &path).map_err(Error::io("read", &path))?;
         let Some((mut offsets, _)) = bytes.and_then(|bytes| parse_unchecked(&bytes)) else { return opened };
 
-        tracing::warn!(path = %path.display(), "the checkpoint is damaged; its offsets begin again at 0");
+        tracing::warn!(path = %path.display(), "the checkpoint is damaged; its offsets are reset to 0");
         offsets.values_mut().for_each(|offset| *offset = Offset::ZERO);
         Ok(Self { io, path, offsets: Mutex::new(offsets), is_in_doubt: AtomicBool::new(true) })
     }
 
-    /// A partition's entry; [`Offset::ZERO`] if it has none.
+    /// Returns the offset saved for a partition, or [`Offset::ZERO`] if there is none.
     pub(crate) fn get(&self, tp: &TopicPartition) -> Offset {
         self.find(tp).unwrap_or(Offset::ZERO)
     }
 
-    /// A partition's entry.
+    /// Returns the offset saved for a partition, if there is one.
     pub(crate) fn find(&self, tp: &TopicPartition) -> Option<Offset> {
         self.offsets.lock().get(tp).copied()
     }
 
-    /// Sets the given entries and keeps the others. The iterator runs under the lock, so it sees every change that an
-    /// earlier call saved.
+    /// Saves the offsets of the given partitions, and keeps all other entries. `entries` is iterated under the
+    /// checkpoint's lock, so it sees every change that an earlier call saved.
     ///
     /// # Errors
     /// [`Error::Io`]. The file then holds the old or the new entries; in memory the old ones stay.
@@ -102,10 +105,10 @@ impl OffsetCheckpoint {
         self.replace(&mut offsets, changed)
     }
 
-    /// Gives each partition an entry of at least `least`. Writes nothing if all have one.
+    /// Creates or raises each partition's entry so that it is at least `least`. Writes nothing if no entry changes.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     pub(crate) fn raise(&self, partitions: &[TopicPartition], least: Offset) -> Result<(), Error> {
         let mut offsets = self.offsets.lock();
         let lower: Vec<_> =
@@ -119,10 +122,10 @@ impl OffsetCheckpoint {
         self.replace(&mut offsets, changed)
     }
 
-    /// Lowers a partition's entry to `most` if it is larger.
+    /// Lowers a partition's saved offset to `most`. An offset that is already at or below `most` is left unchanged.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     fn lower(&self, tp: &TopicPartition, most: Offset) -> Result<(), Error> {
         let mut offsets = self.offsets.lock();
         let is_larger = offsets.get(tp).is_some_and(|offset| *offset > most);
@@ -134,10 +137,11 @@ impl OffsetCheckpoint {
         self.replace(&mut offsets, changed)
     }
 
-    /// Keeps only the entries of the partitions for which `is_kept` returns true. Writes nothing if no entry goes.
+    /// Keeps only the entries of the partitions for which `is_kept` returns true. Writes nothing if no entry is
+    /// removed.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     pub(crate) fn retain(&self, is_kept: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
         let mut offsets = self.offsets.lock();
         let kept: BTreeMap<_, _> =
@@ -179,7 +183,7 @@ impl CheckpointEntry {
         self.checkpoint.find(&self.partition)
     }
 
-    /// As [`CheckpointEntry::find`], but `None` while the checkpoint is in use. Never waits.
+    /// Like [`CheckpointEntry::find`], but returns `None` instead of waiting if the checkpoint is locked.
     pub(crate) fn try_find(&self) -> Option<Offset> {
         self.checkpoint.offsets.try_lock()?.get(&self.partition).copied()
     }
@@ -189,24 +193,26 @@ impl CheckpointEntry {
         self.checkpoint.get(&self.partition)
     }
 
+    /// Saves `offset` as this partition's entry in the checkpoint file.
+    ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     pub(crate) fn set(&self, offset: Offset) -> Result<(), Error> {
         self.checkpoint.set([(self.partition.clone(), offset)])
     }
 
-    /// Adds the entry with the offset 0, unless it exists.
+    /// Adds this partition to the checkpoint file with offset 0. An existing entry is left unchanged.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     pub(crate) fn create(&self) -> Result<(), Error> {
         self.checkpoint.raise(std::slice::from_ref(&self.partition), Offset::ZERO)
     }
 
-    /// Writes the file again if a write of it has failed. Afterwards the file has the entries that are in memory.
+    /// Rewrites the file if the last write failed, so that it matches the entries in memory.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     pub(crate) fn repeat_failed_write(&self) -> Result<(), Error> {
         self.checkpoint.retain(|_| true)
     }
@@ -218,15 +224,16 @@ pub(crate) struct LogCheckpoints {
     pub(crate) recovery_point: CheckpointEntry,
     pub(crate) high_watermark: CheckpointEntry,
     pub(crate) log_start: CheckpointEntry,
-    /// An entry exists once the log was compacted, and says that offsets may be missing in its sealed segments.
+    /// The log's first uncompacted offset. The entry exists only once the log has been compacted, so it also shows that
+    /// sealed segments may have offset gaps.
     pub(crate) first_dirty: CheckpointEntry,
 }
 
 impl LogCheckpoints {
-    /// Lowers all entries that are larger than `end`, where the log ends from now on.
+    /// Lowers every entry that is above `end`, the new log end offset.
     ///
     /// # Errors
-    /// As [`OffsetCheckpoint::set`].
+    /// Same as [`OffsetCheckpoint::set`].
     pub(crate) fn lower(&self, end: Offset) -> Result<(), Error> {
         let entries = [&self.recovery_point, &self.high_watermark, &self.log_start, &self.first_dirty];
         entries.iter().try_for_each(|entry| entry.checkpoint.lower(&entry.partition, end))
@@ -260,7 +267,7 @@ pub fn read_offsets(io: &dyn Io, path: &Path) -> Result<BTreeMap<TopicPartition,
     parse(&bytes).ok_or_else(|| Error::Corrupt {
         path: path.to_owned(),
         position: 0,
-        reason: "not a checkpoint of offsets".to_owned(),
+        reason: "not a valid offset checkpoint".to_owned(),
     })
 }
 
@@ -268,7 +275,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<BTreeMap<TopicPartition, Offset>> {
     parse_unchecked(bytes).and_then(|(offsets, is_intact)| is_intact.then_some(offsets))
 }
 
-/// The entries, and whether they match their checksum.
+/// Parses a checkpoint file. Returns its entries, and whether they match the file's checksum.
 fn parse_unchecked(bytes: &[u8]) -> Option<(BTreeMap<TopicPartition, Offset>, bool)> {
     let mut lines = std::str::from_utf8(bytes).ok()?.lines();
     if lines.next()? != "0" {
@@ -301,7 +308,7 @@ mod tests {
     use super::*;
     use crate::io::{Failure, FaultPlan, Faulty, Operation};
 
-    /// Entries survive writing and reading, in Kafka's format. An incomplete or malformed file is refused.
+    /// Entries survive writing and reading, in Kafka's format. An incomplete or malformed file is rejected.
     #[test]
     fn entries_survive_writing_and_reading() {
         let disk = Faulty::new();
@@ -343,7 +350,7 @@ mod tests {
         assert!(OffsetCheckpoint::open(Arc::clone(&disk), damaged(LOG_START)).is_err());
     }
 
-    /// If the write of a new entry fails half way, the entry is still removed with its partition.
+    /// If the write of a new entry fails partway, the entry is still removed with its partition.
     #[test]
     fn an_entry_of_a_failed_write_is_removed() {
         let disk = Faulty::new();

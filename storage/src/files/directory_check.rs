@@ -1,8 +1,8 @@
-//! Whether a node may use a directory as its data directory. This is checked before anything in the directory is
-//! changed.
+//! Checks whether a node may use a directory as its data directory, before anything in the directory is changed.
 //!
-//! A node refuses a directory with foreign files (`--data-dir ~`), and one whose `metadata/` is lost. There it would
-//! create a new, empty cluster, to which the partitions would not belong.
+//! A node rejects a directory that contains unrelated files (as with `--data-dir ~`). It also rejects a directory that
+//! has lost its `metadata/`, because it would otherwise create a new, empty cluster that does not know the existing
+//! partitions.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -13,21 +13,21 @@ use super::segment_files::parse_file_name;
 use crate::Error;
 use crate::io::Io;
 
-/// A file of the metadata's RocksDB. Without it, RocksDB creates a new database.
+/// The RocksDB file whose presence shows that the metadata store exists. Without it, RocksDB creates a new database.
 const CURRENT: &str = "metadata/CURRENT";
-/// Names that the message lists.
+/// The maximum number of file names listed in an error message.
 const NAMED: usize = 3;
 
-/// Refuses a directory of another or an unknown format version, one with foreign files, and one that has partitions but
-/// no metadata. An empty or missing directory is accepted. `lost+found`, which file systems create, and empty folders
-/// do not count.
+/// Rejects a directory that has a different or unknown format version, contains unrelated files, or has partitions but
+/// no metadata. An empty or missing directory is accepted. Empty folders and `lost+found`, which file systems create,
+/// are ignored.
 ///
 /// # Errors
 /// [`Error::Directory`].
 pub fn check_place(io: &dyn Io, root: &Path) -> Result<(), Error> {
     check_format(io, root)?;
     check_metadata(io, root)?;
-    // If the directory cannot be listed, opening it fails too, with the reason.
+    // If the directory cannot be listed, opening it will fail too and report the reason.
     let Ok(entries) = io.list(root) else { return Ok(()) };
     if entries.iter().any(|entry| entry.name == "meta.properties") {
         return Ok(());
@@ -58,14 +58,15 @@ pub fn check_place(io: &dyn Io, root: &Path) -> Result<(), Error> {
         return Ok(());
     }
     let reason = format!(
-        "it is not empty, and no node's: it holds {}.\n  Give the node a directory of its own, such as {}",
+        "it is not empty and is not a Tidegate data directory: it holds {}.\n  Give the node a directory of its \
+         own, such as {}",
         listed(&foreign),
         root.join("tidegate-data").display()
     );
     Err(Error::Directory { path: root.to_owned(), reason })
 }
 
-/// Refuses a directory that has partitions but no metadata.
+/// Rejects a directory that has partitions but no metadata.
 ///
 /// # Errors
 /// [`Error::Directory`].
@@ -80,8 +81,9 @@ pub fn check_metadata(io: &dyn Io, root: &Path) -> Result<(), Error> {
     if !partitions.is_empty() {
         let names = listed(&partitions.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>());
         let reason = format!(
-            "its metadata/ is lost, which says what topics there are; it holds {names}. A node would begin an empty cluster beside them.\n  \
-             Restore metadata/ from a backup, or make it again from the partitions: tidegate log repair --metadata {}",
+            "its metadata/ is lost, but it holds {names}. Without the list of topics in metadata/, the node would \
+             start an empty cluster and ignore these partitions.\n  \
+             Restore metadata/ from a backup, or rebuild it from the partitions: tidegate log repair --metadata {}",
             root.display()
         );
         return Err(Error::Directory { path: root.to_owned(), reason });
@@ -89,12 +91,12 @@ pub fn check_metadata(io: &dyn Io, root: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether there is metadata that a node would find.
+/// Whether the data directory contains a metadata store.
 pub(crate) fn has_metadata(io: &dyn Io, root: &Path) -> bool {
     io.length(&root.join(CURRENT)).is_ok()
 }
 
-/// Whether a directory is a partition's: by its name, and by what is in it.
+/// Whether `directory` is named `<topic>-<partition>` and contains `partition.metadata` or a segment file.
 pub(crate) fn is_partition(io: &dyn Io, directory: &Path) -> bool {
     let is_ours = |name: &str| name == "partition.metadata" || parse_file_name(name).is_some();
     partition_of(directory).is_some()
@@ -106,14 +108,15 @@ fn listed(names: &[&str]) -> String {
     if names.len() > NAMED { format!("{named} and {} more", names.len() - NAMED) } else { named }
 }
 
-/// Whether other users of the machine can read the data directory and the metadata, which has the cluster's secret. A
-/// node creates both for its own user only, but does not change the mode of existing ones.
+/// Whether other users of the machine can read the data directory and the metadata, which contains the cluster's
+/// secret. A node creates both with access for its own user only, but does not change the mode of existing directories.
 pub fn is_open_to_others(io: &dyn Io, root: &Path) -> bool {
     let can_enter = |path: &Path| io.mode(path).is_ok_and(|mode| mode & 0o001 != 0);
     can_enter(root) && can_enter(&root.join("metadata"))
 }
 
-/// Creates the metadata's directory for the node's own user only: RocksDB sets no modes.
+/// Creates the metadata directory with access for the node's user only, because RocksDB does not restrict access
+/// itself.
 ///
 /// # Errors
 /// [`Error::Io`].

@@ -1,4 +1,5 @@
-//! Who owns a data directory: its lock, its format version, and the ids in `meta.properties`.
+//! Locks a data directory, and reads and writes `meta.properties`, which holds the format version and identifies the
+//! node and cluster that own the directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,22 +10,24 @@ use uuid::Uuid;
 use crate::Error;
 use crate::io::{Io, Lock, read_small, write_atomically};
 
-/// The format version of all files in a data directory. Development builds wrote 1 and 2, which no release reads.
+/// The format version of all files in a data directory. Versions 1 and 2 predate the first release and are not
+/// readable.
 const FORMAT: u32 = 3;
 
-/// The ids in `meta.properties`.
+/// The node, directory and cluster ids that identify a data directory, as stored in `meta.properties`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DirectoryIdentity {
     /// The node that created the directory.
     pub node_id: NodeId,
-    /// Random, set when the directory is created. An emptied or replaced disk therefore has another id.
+    /// A random id, generated when the directory is created. An emptied or replaced disk therefore has another id.
     pub directory_id: Uuid,
-    /// The cluster; `None` until the node has joined one.
+    /// The id of the cluster that the directory belongs to; `None` until the node has joined one.
     pub cluster_id: Option<ClusterId>,
 }
 
-/// Refuses a data directory that has another format version. Call this before anything in it is written, even the lock
-/// file. An identity that is missing or unreadable passes, because opening the directory reports that.
+/// Rejects a data directory that has a different format version. Call this before writing anything to the directory,
+/// even the lock file. A missing or unreadable `meta.properties` is accepted here, because opening the directory
+/// reports it.
 ///
 /// # Errors
 /// [`Error::Directory`].
@@ -49,12 +52,13 @@ fn check_known(root: &Path, format: u32) -> Result<(), Error> {
     Err(refuse(root, &reason))
 }
 
-/// Locks the data directory for this process, unless it has another format version.
+/// Locks the data directory for this process. Fails if another process has locked it, or if its format version is not
+/// the one that this build supports.
 pub(crate) fn lock_root(io: &dyn Io, root: &Path) -> Result<Box<dyn Lock>, Error> {
     check_format(io, root)?;
     let path = root.join(".lock");
     io.lock(&path).map_err(|source| match source.kind() {
-        std::io::ErrorKind::WouldBlock => refuse(root, "another process has it open"),
+        std::io::ErrorKind::WouldBlock => refuse(root, "another process has it open; stop that process first"),
         _ => Error::Io { action: "lock", path, source },
     })
 }
@@ -77,7 +81,7 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
     let text = String::from_utf8_lossy(&bytes);
     let properties: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
     let format = format_in(&text)
-        .ok_or_else(|| refuse(root, "meta.properties names no format version: this is no directory of ours"))?;
+        .ok_or_else(|| refuse(root, "meta.properties has no format version, so Tidegate did not create it"))?;
     check_known(root, format)?;
     let parsed = || {
         Some(DirectoryIdentity {

@@ -1,5 +1,5 @@
-//! The first offset of each leader epoch of a log. The file `leader-epoch-checkpoint` in the partition's directory has
-//! Kafka's format:
+//! Tracks the first offset of each leader epoch of a log. The list is stored in `leader-epoch-checkpoint` in the
+//! partition's directory, in Kafka's format:
 //!
 //! ```text
 //! 0            version
@@ -20,10 +20,9 @@ use crate::Error;
 use crate::error::is_unreadable;
 use crate::io::{Io, read_small, write_atomically};
 
-/// The file's name.
 pub(crate) const FILE: &str = "leader-epoch-checkpoint";
 
-/// The epochs of one log, in order.
+/// The leader epochs of one log in ascending order, each with its first offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LeaderEpochs(Vec<(LeaderEpoch, Offset)>);
 
@@ -45,7 +44,8 @@ impl LeaderEpochs {
         Ok(parsed)
     }
 
-    /// Adds the epoch of a batch that was read from the log. The batches must come in the order of their offsets.
+    /// Adds the leader epoch of a batch that was read from the log. The batches must come in the order of their
+    /// offsets.
     pub(crate) fn note(&mut self, header: &BatchHeader) {
         if self.latest().is_none_or(|latest| latest.get() < header.leader_epoch) {
             self.0.push((LeaderEpoch::new(header.leader_epoch), header.first_offset()));
@@ -81,19 +81,20 @@ impl LeaderEpochs {
         Self::of(entries).filter(|epochs| epochs.0.len() == count)
     }
 
-    /// The given epochs, each with its first offset. `None` if epochs do not rise or offsets fall.
+    /// Builds the list from leader epochs and their first offsets. Returns `None` unless the epochs increase and the
+    /// offsets never decrease.
     pub(crate) fn of(entries: Vec<(LeaderEpoch, Offset)>) -> Option<Self> {
         let rises = entries.windows(2).all(|pair| pair[0].0.get() < pair[1].0.get() && pair[0].1 <= pair[1].1);
         rises.then_some(Self(entries))
     }
 
-    /// Each epoch with its first offset, in order.
+    /// Each leader epoch with its first offset, in order.
     pub(crate) fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.0
     }
 
-    /// Whether the list begins where the log does. Otherwise it is lost. The list of a compacted log may have been read
-    /// from its remaining batches, so it may begin later.
+    /// Whether the leader epoch list reaches back to the log start offset. If it does not, the list is treated as lost.
+    /// A compacted log's list may start later, because it may have been rebuilt from the batches that compaction kept.
     pub(crate) fn covers(&self, log_start: Offset, was_compacted: bool) -> bool {
         self.0.first().is_some_and(|(_, start)| *start <= log_start || was_compacted)
     }
@@ -104,14 +105,14 @@ impl LeaderEpochs {
         begun.checked_sub(1).map(|last| self.0[last].0)
     }
 
-    /// The last epoch.
+    /// The latest leader epoch in the list.
     pub(crate) fn latest(&self) -> Option<LeaderEpoch> {
         self.0.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Where the records of `epoch` end in a log that ends at `log_end`: at the first offset of the next epoch, or at
-    /// the log's end. If the log has no such epoch, the answer is for the largest smaller one; without one, it is the
-    /// first offset of the log's first epoch. `None` if `epoch` is larger than all epochs of the log.
+    /// Returns the end offset of `epoch`: the first offset of the next epoch, or `log_end` for the latest epoch. If the
+    /// log does not have `epoch`, the result is for the closest earlier epoch; if there is none, it is the first offset
+    /// of the log's first epoch. Returns `None` if `epoch` is later than all of the log's epochs.
     pub(crate) fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         let later = self.0.partition_point(|(known, _)| known.get() <= epoch.get());
         let found = later.checked_sub(1).map_or(epoch, |place| self.0[place].0);
@@ -122,8 +123,8 @@ impl LeaderEpochs {
         }
     }
 
-    /// Adds `epoch`, which begins at `start` unless it has begun before. Removes later epochs, and epochs that begin
-    /// after `start`. Returns whether anything has changed.
+    /// Records that leader epoch `epoch` starts at offset `start`, unless it is already listed. Removes later epochs,
+    /// and epochs that begin after `start`. Returns whether anything has changed.
     pub(crate) fn begin(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if self.latest() == Some(epoch) {
             return false;
@@ -136,8 +137,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Removes the epochs whose records all lie before `start`. The first remaining epoch then begins at `start` or
-    /// later. Returns whether anything has changed.
+    /// Removes the leader epochs whose records all lie before `start`. The first remaining epoch then begins at `start`
+    /// or later. Returns whether anything has changed.
     pub(crate) fn cut_start(&mut self, start: Offset) -> bool {
         let holding = self.0.iter().rposition(|(_, begun)| *begun <= start);
         let Some(holding) = holding.filter(|holding| *holding > 0 || self.0[0].1 < start) else { return false };
@@ -148,15 +149,16 @@ impl LeaderEpochs {
         true
     }
 
-    /// Removes the epochs that begin after `end`, where the log ends. Returns whether anything has changed.
+    /// Removes the leader epochs that begin after `end`, where the log ends. Returns whether anything has changed.
     pub(crate) fn cut_end(&mut self, end: Offset) -> bool {
         let before = self.0.len();
         self.0.retain(|(_, begun)| *begun <= end);
         self.0.len() < before
     }
 
-    /// Removes the epochs that begin at `end` or later. A follower's log is truncated to `end`, and the new leader's
-    /// history may lack an epoch that has no records here. Returns whether anything has changed.
+    /// Removes the leader epochs that start at or after `end`, when a follower's log is truncated to `end`. This
+    /// includes an epoch without records, because the new leader may not know that epoch. Returns whether anything
+    /// changed.
     pub(crate) fn truncate(&mut self, end: Offset) -> bool {
         let before = self.0.len();
         self.0.retain(|(_, begun)| *begun < end);
@@ -194,7 +196,7 @@ mod tests {
         }
     }
 
-    /// A new epoch begins at the log's end, also if the epoch before has no records. An older epoch replaces the later
+    /// A new epoch begins at the log's end, even if the epoch before has no records. An older epoch replaces the later
     /// ones.
     #[test]
     fn a_new_epoch_replaces_later_ones() {
@@ -211,8 +213,8 @@ mod tests {
         assert_eq!(known, epochs(&[(0, 0)]), "epoch 0 has records already");
     }
 
-    /// Trimming a log keeps the epoch of its first record. Cutting its end removes the epochs behind it; a truncation
-    /// also removes an epoch that begins at the new end.
+    /// `cut_start` keeps the epoch of the log's first record. `cut_end` removes the epochs after the log end;
+    /// `truncate` also removes an epoch that starts exactly at the new end.
     #[test]
     fn cuts_keep_the_epochs_of_the_remaining_records() {
         let whole = [(0, 0), (1, 10), (2, 10), (4, 20)];
@@ -238,7 +240,7 @@ mod tests {
         }
     }
 
-    /// An epoch ends where the next one begins. For an unknown epoch the answer names the largest smaller one.
+    /// An epoch ends where the next one starts. For an unknown epoch, the closest earlier epoch is returned.
     #[test]
     fn an_epoch_ends_where_the_next_one_begins() {
         let known = epochs(&[(1, 5), (2, 10), (4, 10), (5, 20)]);

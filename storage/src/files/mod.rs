@@ -1,4 +1,4 @@
-//! The names of files, and the small files of a data directory and of its partitions.
+//! Segment file names, and the checkpoint, marker and identity files of a data directory and its partitions.
 
 pub mod checkpoint;
 pub mod directory_check;

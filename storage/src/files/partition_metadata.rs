@@ -1,4 +1,5 @@
-//! Which partition a directory belongs to: by its name, and by the topic id in `partition.metadata`.
+//! Identifies the partition that a directory belongs to, from the directory's name and the topic id in
+//! `partition.metadata`.
 
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use crate::io::{Io, read_small, write_atomically};
 /// The file that holds the topic id of a partition's directory.
 pub(crate) const METADATA: &str = "partition.metadata";
 
-/// The partition of a directory, by the directory's name.
+/// Parses the topic and partition from a directory name such as `orders-7`.
 pub(crate) fn partition_of(directory: &Path) -> Option<TopicPartition> {
     let name = directory.file_name()?.to_str()?;
     let (topic, partition) = name.rsplit_once('-')?;
@@ -23,7 +24,8 @@ pub(crate) fn partition_of(directory: &Path) -> Option<TopicPartition> {
     (tp.to_string() == name).then_some(tp)
 }
 
-/// The topic id and the partition of a directory; `None` if it is not a partition's, or does not say.
+/// Returns a directory's topic id and partition, or `None` if it is not a partition directory or its topic id cannot be
+/// read.
 pub(crate) fn partition_ids(io: &dyn Io, directory: &Path) -> Option<(TopicId, PartitionIndex)> {
     let partition = partition_of(directory)?.partition;
     Some((parse_topic_id(&read_small(io, &directory.join(METADATA)).ok()??)?, partition))

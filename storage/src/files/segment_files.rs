@@ -1,5 +1,5 @@
-//! The names of a segment's files, and removing them. As in Kafka, a name is the segment's base offset in 20 digits,
-//! and a suffix.
+//! Builds and parses the names of segment files, and removes files. As in Kafka, a name is the segment's base offset in
+//! 20 digits, followed by a suffix.
 
 use std::path::Path;
 
@@ -8,9 +8,9 @@ use tidegate_types::Offset;
 use crate::Error;
 use crate::io::Io;
 
-/// The suffix of a segment that is being written, by compaction or after a failed sync. A start removes it.
+/// The suffix of a segment that is being rewritten, by compaction or after a failed sync. Recovery removes such a file.
 pub(crate) const CLEANED: &str = "log.cleaned";
-/// The suffix of a complete compacted segment that replaces the segments it covers. A start installs it.
+/// The suffix of a complete compacted segment that replaces the segments it covers. Recovery installs such a file.
 pub(crate) const SWAP: &str = "log.swap";
 
 /// The name of a segment's file with this suffix: `%020d.log`.
@@ -23,12 +23,12 @@ pub(crate) fn parse_file_name(name: &str) -> Option<Offset> {
     base_of(name, &["log"])
 }
 
-/// The base offset in a name with this suffix.
+/// Parses the base offset from a segment file name that ends in `suffix`.
 pub(crate) fn parse_file_name_of(name: &str, suffix: &str) -> Option<Offset> {
     base_of(name, &[suffix])
 }
 
-/// The base offset in the name of any file of a segment.
+/// Parses the base offset from the name of a segment's log file or of any file that accompanies it.
 pub(crate) fn parse_any_file_name(name: &str) -> Option<Offset> {
     base_of(
         name,
@@ -63,10 +63,10 @@ pub(crate) fn remove_if_there(io: &dyn Io, path: &Path) -> Result<(), Error> {
     }
 }
 
-/// The suffix of a directory that is being removed. It is Kafka's.
+/// The suffix of a directory that is being removed, as in Kafka.
 pub(crate) const DELETED_DIRECTORY: &str = "delete";
 
-/// Removes the directories of partitions that were set aside with a suffix.
+/// Removes the partition directories that were renamed to end in `suffix`.
 pub(crate) fn remove_set_aside(io: &dyn Io, root: &Path, suffix: &str) -> Result<(), Error> {
     for entry in io.list(root).map_err(Error::io("list", root))? {
         if entry.is_dir && entry.name.rsplit_once('-').is_some_and(|(_, end)| end == suffix) {

@@ -1,9 +1,9 @@
-//! How the previous node in a data directory stopped.
+//! Marker files that tell a starting node how its previous run ended.
 //!
-//! A node that has closed all its logs leaves Kafka's `.kafka_cleanshutdown`. The next start removes it before it
-//! writes anything. While a node runs, `boot-id` has the id of the machine's current boot. So without the marker, a
-//! start can tell whether only the process ended, which loses nothing that was written, or the machine went down, which
-//! loses unsynced data.
+//! After closing all its logs, a node writes Kafka's `.kafka_cleanshutdown`. The next startup removes this marker
+//! before it writes anything else. While a node runs, `boot-id` holds the id of the machine's current boot. If the
+//! clean shutdown marker is missing, the boot id shows whether only the process exited, which loses no written data, or
+//! the machine went down, which loses unsynced data.
 //!
 //! ```text
 //! .kafka_cleanshutdown    {"version":0,"brokerEpoch":17}
@@ -15,26 +15,26 @@ use std::path::Path;
 use crate::Error;
 use crate::io::{Io, read_small, write_atomically};
 
-/// Kafka's marker of a clean shutdown.
+/// Kafka's clean shutdown marker.
 const CLEAN: &str = ".kafka_cleanshutdown";
-/// The id of the boot in which the node ran last.
+/// The file that holds the machine's boot id from the node's last run.
 const BOOT: &str = "boot-id";
 
-/// How the previous node stopped.
+/// How the node's previous run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PreviousShutdown {
     /// No node has run: the directory is new.
     Never,
-    /// All logs were closed.
+    /// The node shut down cleanly, after closing all its logs.
     Clean,
     /// The process was killed, but the machine kept running. No written data is lost.
     Killed,
-    /// The machine went down, or this is unknown. Unsynced data may be lost.
+    /// The machine crashed or lost power, or the node cannot rule that out. Unsynced data may be lost.
     MachineDown,
 }
 
-/// Reads and removes the markers of the previous node, and notes that a node runs. An unreadable marker counts as
-/// missing. `is_new` says that no node has used the directory before.
+/// Reads and removes the marker files that show how the previous run ended, and records that the node is now running.
+/// An unreadable marker counts as missing. `is_new` means that no node has used the directory before.
 ///
 /// # Errors
 /// [`Error::Io`] if a marker cannot be removed.
@@ -48,8 +48,8 @@ pub(crate) fn begin(io: &dyn Io, root: &Path, is_new: bool) -> Result<PreviousSh
     if before.as_deref() != Some(now.as_bytes())
         && let Err(error) = write_atomically(io, &root.join(BOOT), now.as_bytes())
     {
-        // The next start then treats a kill like a power cut.
-        tracing::warn!(%error, "in which boot of the machine the node runs was not noted");
+        // The next startup then treats a kill like a power cut.
+        tracing::warn!(%error, "could not save the machine's boot id; a crash will be treated as a power loss");
     }
     Ok(match before {
         _ if is_clean => PreviousShutdown::Clean,
@@ -59,12 +59,12 @@ pub(crate) fn begin(io: &dyn Io, root: &Path, is_new: bool) -> Result<PreviousSh
     })
 }
 
-/// Whether there is the marker of a clean shutdown.
+/// Whether the data directory contains the clean shutdown marker file.
 pub(crate) fn is_clean(io: &dyn Io, root: &Path) -> bool {
     read_small(io, &root.join(CLEAN)).ok().flatten().as_deref().is_some_and(is_whole)
 }
 
-/// Removes the marker of a clean shutdown and syncs the directory.
+/// Removes the clean shutdown marker and syncs the directory.
 pub(crate) fn take_back(io: &dyn Io, root: &Path) -> Result<(), Error> {
     let path = root.join(CLEAN);
     match io.remove_file(&path) {
@@ -74,7 +74,7 @@ pub(crate) fn take_back(io: &dyn Io, root: &Path) -> Result<(), Error> {
     }
 }
 
-/// Writes the marker of a clean shutdown. `broker_epoch` is the registration of the node that has closed the logs.
+/// Writes the clean shutdown marker. `broker_epoch` identifies the registration of the node that closed the logs.
 pub(crate) fn end(io: &dyn Io, root: &Path, broker_epoch: u64) -> Result<(), Error> {
     let path = root.join(CLEAN);
     let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
@@ -116,8 +116,8 @@ mod tests {
         }
     }
 
-    /// After a power cut at any moment while the marker is removed, the next start reports a clean shutdown or a power
-    /// cut, never a kill.
+    /// After a power cut at any moment while the marker is removed, the next startup reports a clean shutdown or a
+    /// power cut, never a kill.
     #[test]
     fn removing_the_marker_survives_a_power_cut() {
         let root = Path::new(ROOT);

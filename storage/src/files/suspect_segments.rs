@@ -1,8 +1,8 @@
-//! Segments whose sync has failed, and the copies that replace them.
+//! Tracks *suspect* segments, whose sync has failed, and replaces each with a synced copy.
 //!
-//! After a failed `fdatasync` it is unknown what is on the disk. Linux marks the pages as clean: they can still be
-//! read, the kernel may drop them at any time, and a second sync returns 0 without writing them. Therefore the log
-//! takes no writes until its last segment is copied, and a start copies the segment as well.
+//! After a failed `fdatasync`, the contents of the disk are unknown. Linux marks the pages as clean: they can still be
+//! read, the kernel may drop them at any time, and a second sync succeeds without writing them. The log therefore
+//! rejects writes until its last segment has been copied. If the node restarts first, recovery makes the copy.
 //!
 //! ```text
 //!   a sync fails   1 create `sync-failed` in the log's directory   after a kill, the page cache and this file remain;
@@ -26,8 +26,8 @@ use crate::io::{File, Io};
 /// The marker file. It is empty, and says that a sync of the last segment in its directory has failed.
 pub(crate) const MARKER: &str = "sync-failed";
 
-/// The logs whose last segment has to be copied. They are also kept in memory, since a failing disk may refuse the
-/// marker file.
+/// The logs whose last segment must be copied after a failed sync. The set is also kept in memory, because the marker
+/// file may be impossible to write on a failing disk.
 #[derive(Debug, Default)]
 pub(crate) struct SuspectSegments(Mutex<BTreeSet<PathBuf>>);
 
@@ -36,21 +36,25 @@ impl SuspectSegments {
         self.0.lock()
     }
 
-    /// Notes that a sync of the last segment in `directory` has failed.
+    /// Records that a sync of the last segment in `directory` has failed.
     pub(crate) fn add(&self, io: &dyn Io, directory: &Path) {
         self.lock().insert(directory.to_owned());
         let path = directory.join(MARKER);
-        // The marker needs no sync. The page cache and the disk differ only after the process was killed; the marker is
-        // then in the page cache too.
+        // The marker needs no sync. It matters only if the page cache survives, as it does when the process is killed,
+        // and then the marker survives in the page cache too.
         match io.create(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
-                tracing::error!(path = %path.display(), %error, "the marker of a failed sync was not written: do not kill the node until the partition takes records again");
+                tracing::error!(
+                    path = %path.display(), %error,
+                    "could not write the sync-failed marker; do not kill the node until the partition accepts \
+                     records again"
+                );
             }
             _ => {}
         }
     }
 
-    /// Whether a sync of the last segment in `directory` has failed since it was copied.
+    /// Whether the last segment in `directory` must be rewritten because a sync of it failed.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -66,7 +70,7 @@ impl SuspectSegments {
         }
     }
 
-    /// Notes that the last segment in `directory` was copied.
+    /// Clears the record of a failed sync, after the last segment in `directory` was replaced by a synced copy.
     ///
     /// # Errors
     /// [`Error::Io`]. The segment then has to be copied again.
@@ -77,15 +81,14 @@ impl SuspectSegments {
     }
 }
 
-/// A synced copy of a segment, before it is renamed.
+/// A fresh, synced copy of a segment whose sync failed. It has a temporary name until it replaces that segment.
 pub(crate) struct RewrittenSegment {
     pub(crate) file: Arc<dyn File>,
-    /// The size in bytes.
     bytes: u64,
     path: PathBuf,
 }
 
-/// Bytes that are copied at a time.
+/// The size of each read and write when a segment is copied, in bytes.
 const COPY_BYTES: u64 = 1 << 20;
 /// Bytes that are copied between two syncs. Syncing a gigabyte at once would delay the syncs of other logs.
 const SYNC_BYTES: u64 = 32 << 20;
@@ -117,7 +120,7 @@ impl RewrittenSegment {
             let wanted = usize::try_from((bytes - self.bytes).min(COPY_BYTES)).unwrap_or(0);
             let read = from.read_at(&mut buffer[..wanted], self.bytes).map_err(Error::io("copy to", &self.path))?;
             if read == 0 {
-                // The disk has lost the file's length as well.
+                // The file is shorter than expected, because its new length was lost too.
                 break;
             }
             self.file.write_all_at(&[&buffer[..read]], self.bytes).map_err(Error::io("write", &self.path))?;
@@ -130,13 +133,15 @@ impl RewrittenSegment {
         self.sync()
     }
 
+    /// Syncs the copy of the segment to disk.
+    ///
     /// # Errors
     /// [`Error::Io`].
     pub(crate) fn sync(&self) -> Result<(), Error> {
         self.file.sync_data().map_err(Error::io("sync", &self.path))
     }
 
-    /// Cuts the copy after `bytes` bytes.
+    /// Truncates the copy to `bytes` bytes.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -145,7 +150,7 @@ impl RewrittenSegment {
         self.sync()
     }
 
-    /// Removes the copy. If that fails, the next start or the next copy removes it.
+    /// Removes the copy. If that fails, the next startup or the next copy removes it.
     pub(crate) fn discard(&self, io: &dyn Io) {
         let _ = io.remove_file(&self.path);
     }

@@ -1,4 +1,4 @@
-//! Random batches and configurations.
+//! Generates random batches and topic configs for the crash tests.
 
 use std::sync::LazyLock;
 
@@ -22,17 +22,16 @@ pub(super) struct BatchWriter<'p> {
     pub(super) is_compacted: bool,
     pub(super) epoch: i32,
     pub(super) now: i64,
-    /// By a clock that never jumps.
+    /// The arrival time, on a clock that never jumps.
     pub(super) arrival: i64,
     /// The next offset.
     pub(super) end: u64,
-    /// What the batches hold, offset by offset.
+    /// The records that the test expects the log to have after this append, one element per offset.
     pub(super) records: Vec<Appended>,
 }
 
 impl BatchWriter<'_> {
-    /// The producer of the batch that begins at the next offset: none, an idempotency key, or one of three that number
-    /// their records.
+    /// Chooses the producer of the next batch: none, an idempotency key, or one of three idempotent producers.
     fn next_producer_sequence(&self) -> Option<ProducerSequence> {
         let mut random = SplitMix(self.end ^ 0x5eed_0000);
         match random.below(4) {
@@ -92,7 +91,7 @@ impl BatchWriter<'_> {
         batch.sequence(offset(base), LeaderEpoch::new(self.epoch)).unwrap()
     }
 
-    /// A batch as a compacted leader sends it: offsets may be missing before it, or all its records.
+    /// Builds a batch as the leader of a compacted log would send it: it may follow an offset gap, or have no records.
     pub(super) fn compacted_batch(&mut self, random: &mut SplitMix, tag: &str) -> SequencedBatch {
         if random.one_in(3) {
             let gap_end = self.end + random.below(5);
@@ -112,7 +111,7 @@ impl BatchWriter<'_> {
     }
 }
 
-/// A topic's configuration, with values so small that short histories reach all limits.
+/// Generates a random topic configuration, with limits so small that even a short crash test reaches them all.
 pub(super) fn draw_config(random: &mut SplitMix) -> TopicConfig {
     let (delete, compact) = random.pick(&[(true, false), (false, true), (true, true)]);
     let durability = if random.one_in(2) { Durability::Fsync } else { Durability::Replicated };

@@ -1,4 +1,4 @@
-//! What must hold of a log at any time: for its readers, in memory, and in its files.
+//! Checks the invariants that a log must always satisfy: in what readers see, in memory, and on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ pub(super) fn log(disk: &Faulty, partition: &Partition, random: &mut SplitMix) -
     Ok(())
 }
 
-/// Lookups by time find the same records as a scan.
+/// Checks that timestamp lookups return the same records as a full scan of the log (`found`).
 fn times(reader: &LogReader, found: &[ReadRecord], end: u64, random: &mut SplitMix) -> Check {
     let first = |asked: i64| {
         found.iter().find(|record| record.timestamp >= asked).map(|record| (record.offset, record.timestamp))
@@ -85,9 +85,9 @@ fn times(reader: &LogReader, found: &[ReadRecord], end: u64, random: &mut SplitM
     Ok(())
 }
 
-/// The last batch of each producer is recognised when it is sent again, also if its records were deleted since. If the
-/// log may have forgotten producers, this must hold for batches whose headers are still in the files. Batches that a
-/// truncation has removed are not recognised.
+/// Checks that the log recognises a retry of each producer's last batch as a duplicate, even if the batch's records
+/// have been deleted. If the log may have lost producer state, only batches that are still in its files are checked. A
+/// batch that a truncation removed must not count as a duplicate.
 fn producers(log: &PartitionLog, partition: &Partition) -> Check {
     let plan = log.producers().plan();
     let last = if partition.may_forget_producers { last_stored(log)? } else { partition.model.last_batches() };
@@ -108,8 +108,8 @@ fn producers(log: &PartitionLog, partition: &Partition) -> Check {
     Ok(())
 }
 
-/// The last batch of each producer whose header is still in a file, also before the log's start: its stamp, first and
-/// last offset.
+/// Returns the producer sequence, first offset and last offset of each producer's last batch that is still in a file,
+/// even below the log start offset.
 fn last_stored(log: &PartitionLog) -> Result<BTreeMap<i64, (ProducerSequence, u64, u64)>, String> {
     let mut last = BTreeMap::new();
     for segment in log.reader().segments().iter() {
@@ -125,7 +125,7 @@ fn last_stored(log: &PartitionLog) -> Result<BTreeMap<i64, (ProducerSequence, u6
     Ok(last)
 }
 
-/// `leader-epoch-checkpoint` has the epoch of each record.
+/// Checks that `leader-epoch-checkpoint` gives the correct leader epoch for each record in `found`.
 fn epochs(disk: &Faulty, partition: &Partition, found: &[ReadRecord]) -> Check {
     let bytes =
         read_small(disk, &partition.directory().join("leader-epoch-checkpoint")).map_err(|error| error.to_string())?;
@@ -148,8 +148,8 @@ fn epochs(disk: &Faulty, partition: &Partition, found: &[ReadRecord]) -> Check {
     Ok(())
 }
 
-/// What recovery leaves on the disk: no interrupted compaction or truncation, no files before the first segment, and
-/// nothing that `tidegate log verify` reports.
+/// Checks the files after recovery: no interrupted compaction or truncation, no files before the first segment, and no
+/// findings from `tidegate log verify`.
 pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
     let first = log.reader().segments().first().map_or(0, |segment| segment.base.get());
@@ -157,7 +157,7 @@ pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
         let is_unfinished = [".cleaned", ".swap", "truncation-checkpoint"].iter().any(|end| entry.name.ends_with(end));
         ensure!(!is_unfinished, "{} is left", entry.name);
         let base = entry.name.split_once('.').and_then(|(base, _)| base.parse::<u64>().ok());
-        // The state of producers is needed longer than their records.
+        // The producer state is needed longer than their records.
         let is_kept = entry.name.ends_with(".idempotency");
         ensure!(
             is_kept || base.is_none_or(|base| base >= first),
@@ -166,13 +166,13 @@ pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
         );
     }
     let mut findings = inspect::verify(disk, &partition.directory()).map_err(|error| error.to_string())?.findings;
-    // With `durability=replicated` a power cut may take records that were readable. This is reported, but correct.
+    // With `durability=replicated`, a power cut may lose records that were readable. That finding is expected.
     findings.retain(|finding| !finding.reason.starts_with("replication-offset-checkpoint"));
     ensure!(findings.is_empty(), "verify reports {findings:?}");
     Ok(())
 }
 
-/// After a complete compaction, each key has one record below the first dirty offset.
+/// Checks that a complete compaction has left at most one record per key below the first dirty offset.
 pub(super) fn compacted(partition: &Partition, first_dirty: u64) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
     let found = scan(&log.reader(), partition.model.start, first_dirty.max(partition.model.start), 1 << 20)?;

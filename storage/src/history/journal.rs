@@ -1,5 +1,6 @@
-//! The moves of a history whose data directory has a journal. Its files have room for one to four frames, so they are
-//! reused soon. Some syncs of segments are detached, and run turns later.
+//! The crash test's random operations for a data directory with a journal (write-ahead log). Each journal file holds
+//! only one to four writes, so files are reused quickly. Some segment syncs are deferred by several operations, to
+//! simulate background syncs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +12,7 @@ use crate::io::SplitMix;
 use crate::journal::DIRECTORY;
 use crate::journal::checkpoint::Checkpoint;
 
-/// How often the checkpoints of all histories have moved on to another file.
+/// How many times the journal (write-ahead log) has freed files for reuse, summed over all crash test runs.
 pub(super) static FILES_FREED: AtomicU64 = AtomicU64::new(0);
 
 impl World {
@@ -50,7 +51,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs some of the syncs that were detached from their logs. Much may have happened to the logs since.
+    /// Runs some of the pending background syncs. The test delays them, so that a log can change between the request
+    /// for a sync and the sync itself.
     fn run_detached_syncs(&mut self, random: &mut SplitMix) -> Check {
         for at in 0..self.partitions.len() {
             let partition = &mut self.partitions[at];
@@ -65,7 +67,8 @@ impl World {
         Ok(())
     }
 
-    /// Does the journal's maintenance as a node does, but often late or in part.
+    /// Frees space in the journal (write-ahead log) as a node does, but often late or only partly, so that the test
+    /// also covers a full journal.
     pub(super) fn maintain_journal(&mut self, random: &mut SplitMix) -> Check {
         if self.journal_bytes == 0 || self.disk.is_off() || random.one_in(4) {
             return Ok(());
@@ -93,7 +96,7 @@ impl World {
         if maintained.is_err() {
             self.report(format!("   maintenance: {maintained:?}, at step {}", self.disk.steps()));
         }
-        // The failure of a frame is reported later, when the disk may be good again.
+        // A failed frame write is reported later, when the disk may already be healthy again.
         if self.was_faulty { Ok(()) } else { self.may_fail(maintained).map(drop) }
     }
 }

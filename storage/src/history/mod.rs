@@ -1,5 +1,6 @@
-//! Random histories: a seed selects operations on the logs of a data directory, faults of the disk and crashes. After
-//! each restart the logs are compared with a simple model.
+//! Randomized crash tests. A *history* is a sequence of log operations, disk faults and crashes generated from a seed.
+//! It consists of *turns*, each of which makes one random *move*, such as an append. After each restart, the logs are
+//! compared with a simple model.
 //!
 //! | module | subject |
 //! |---|---|
@@ -41,7 +42,7 @@ use world::World;
 
 const ROOT: &str = "/data";
 
-/// An error describes what is wrong.
+/// The result of a check in a crash test. The error describes the violated expectation.
 type Check = Result<(), String>;
 
 macro_rules! ensure {
@@ -57,29 +58,30 @@ fn offset(n: u64) -> Offset {
     Offset::new(n).unwrap()
 }
 
-/// Turns of a history.
+/// The number of turns (random operations) in one crash test run.
 const TURNS: u64 = 40;
 
-/// Which moves a history has.
+/// Which operations a crash test run may apply to its logs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// Only those of leaders.
+    /// Only leader operations.
     Leader,
-    /// Those of followers as well.
+    /// Both leader and follower operations.
     Follower,
 }
 
-/// A history that has failed.
+/// A failed crash test run, with the information needed to reproduce it.
 struct FailedHistory {
     seed: u64,
     reason: String,
     events: Vec<String>,
 }
 
-/// Plays one history without the turns in `left_out`. Returns its number of crashes.
+/// A function that runs the crash test for one seed, skipping the operations whose numbers are in `left_out`. It
+/// returns the number of simulated crashes.
 type Play = fn(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory>;
 
-/// Runs a history and turns a panic into a failure.
+/// Runs one crash test, and reports a panic as a test failure.
 fn caught<W>(
     seed: u64,
     mut world: W,
@@ -111,7 +113,7 @@ fn play_as(role: Role, journal_bytes: u64, seed: u64, left_out: &[u64]) -> Resul
     )
 }
 
-/// Leaves out one turn after the other as long as the history still fails.
+/// Minimizes a failed crash test run by omitting its operations one at a time, as long as the run still fails.
 fn shrink(mut failure: FailedHistory, play: Play) -> FailedHistory {
     let mut left_out = Vec::new();
     for turn in (0..TURNS).rev() {
@@ -126,8 +128,8 @@ fn shrink(mut failure: FailedHistory, play: Play) -> FailedHistory {
     failure
 }
 
-/// Plays histories from seed `first` on, on all processors, as long as `goes_on` returns true for their number. Returns
-/// the number of histories and of their crashes.
+/// Runs crash tests with consecutive seeds from `first` on all CPUs, while `goes_on` returns true for the number of
+/// runs so far. Returns the number of runs and the number of simulated crashes.
 fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u64, u64) {
     let next = AtomicU64::new(0);
     let crashes = AtomicU64::new(0);
@@ -164,8 +166,8 @@ fn number(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
 }
 
-/// Plays `count` histories from seed 1 on. With `SEED` it plays others, for `SECONDS_EACH` seconds (0: until one
-/// fails). Returns their number.
+/// Runs the crash test for `count` seeds, starting at 1. If the environment variable `SEED` is set, starts at that seed
+/// instead and runs for `SECONDS_EACH` seconds (0: until a run fails). Returns the number of runs.
 fn play_many(play: Play, count: u64) -> u64 {
     let begun = Instant::now();
     let (histories, crashes) = match number("SEED") {
@@ -183,21 +185,21 @@ fn play_many(play: Play, count: u64) -> u64 {
 
 /// Whatever happens to logs, and wherever the power is cut, also during a start: acknowledged records remain, deleted
 /// ones do not come back, all values are right, compaction keeps the last record of each key, lookups agree with a
-/// scan, readers never go back and get no error, and no start refuses a disk without damage.
+/// scan, readers never go back and get no error, and recovery never rejects a disk without damage.
 #[test]
 fn histories_of_leaders_keep_all_promises() {
     play_many(|seed, left_out| play_as(Role::Leader, 0, seed, left_out), test_volume(500, 10_000));
 }
 
-/// The same holds for logs that follow a leader: with gaps between batches, changing epochs and truncations. Records
-/// that a truncation has removed do not come back, and neither do their producers.
+/// A follower's log keeps the same crash guarantees as a leader's, despite offset gaps, epoch changes and truncations.
+/// Truncated records do not come back, and neither does their producer state.
 #[test]
 fn histories_of_followers_keep_all_promises() {
     play_many(|seed, left_out| play_as(Role::Follower, 0, seed, left_out), test_volume(500, 10_000));
 }
 
-/// The same holds for leaders and followers whose small appends are synced in a journal, also while it is full or has
-/// failed, and for a partition that is removed and comes back.
+/// Leaders and followers keep their crash guarantees when small appends are synced through the journal (write-ahead
+/// log), even if the journal is full or has failed, or a partition is removed and created again.
 #[test]
 fn histories_with_a_journal_keep_all_promises() {
     let play: Play = |seed, left_out| {

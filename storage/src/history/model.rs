@@ -1,5 +1,5 @@
-//! The expected state of one log: the records that were appended, those that must survive a crash, and those that were
-//! deleted.
+//! The model that the crash tests compare a log with: which records were appended, which must survive a crash, and
+//! which were deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +7,18 @@ use tidegate_types::ProducerSequence;
 
 use super::{Check, ensure};
 
-/// A record that was appended. Each record of a history has its own value, so that none can be taken for another.
+/// A record that the crash test has appended. Each record has a unique value, so that no two can be confused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Appended {
     pub(super) timestamp: i64,
     pub(super) key: Option<u8>,
     pub(super) value: Option<String>,
     pub(super) epoch: i32,
-    /// The last offset of its batch.
+    /// The last offset of the batch that contains this record.
     pub(super) batch_end: u64,
-    /// The producer of its batch, if this is the first record in it.
+    /// The batch's producer id, epoch and sequence. Set only on the first record of a batch.
     pub(super) producer: Option<ProducerSequence>,
-    /// When it arrived, by a clock that never jumps.
+    /// The record's arrival time, on a clock that never jumps.
     pub(super) arrival: i64,
     /// There is no record at this offset, and none may appear.
     pub(super) is_gap: bool,
@@ -41,43 +41,43 @@ pub(super) struct ReadRecord {
     pub(super) epoch: i32,
 }
 
-/// A compaction run, as far as it can have gone.
+/// Bounds on what one compaction run may have removed. The test uses them to decide whether a record may be missing.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Compaction {
     /// No record from this offset on was compacted.
     pub(super) end: u64,
     pub(super) at: i64,
-    /// Tombstones that this run was the first to compact stay until then.
+    /// The time until which tombstones first compacted by this run must be kept.
     pub(super) horizon: i64,
 }
 
-/// A truncation as it was asked for.
+/// A truncation that the test has requested, kept so that the resulting log can be checked.
 #[derive(Debug, Clone)]
 pub(super) struct ExpectedTruncation {
     pub(super) to: u64,
-    /// Whether all records were to go (`begin_at`).
+    /// Whether all records were to be removed (`begin_at`).
     pub(super) is_all: bool,
-    /// The offsets that could be read before.
+    /// The offsets that were readable before the truncation.
     pub(super) readable: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Model {
-    /// By offset. Records from `end` on may be in the log or not.
+    /// The appended records, indexed by offset. Records at or above `end` may or may not be in the log.
     pub(super) appended: Vec<Appended>,
     /// All appends below this offset have succeeded. A killed process loses none of them.
     pub(super) end: u64,
     /// All records below this offset are synced. No crash loses them.
     pub(super) synced_end: u64,
     pub(super) start: u64,
-    /// Log starts of trims that were not acknowledged.
+    /// The target offsets of trims whose outcome is unknown. After a restart, the log may start at any of them.
     pub(super) possible_starts: Vec<u64>,
-    /// A truncation that was not acknowledged.
+    /// A truncation whose outcome is unknown. After a restart, the log may or may not be truncated.
     pub(super) possible_truncation: Option<ExpectedTruncation>,
     /// The producers of batches that the last truncation has removed, each with the number of its records.
     pub(super) truncated: Vec<(ProducerSequence, u32)>,
     pub(super) compactions: Vec<Compaction>,
-    /// After a failed sync, unsynced records may be gone even from the page cache.
+    /// Whether a sync may have failed. Unsynced records may then be gone even from the page cache.
     pub(super) has_failed_sync: bool,
 }
 
@@ -86,7 +86,8 @@ fn index(offset: u64) -> usize {
 }
 
 impl Model {
-    /// After a power cut only synced records must remain; after a kill, all that were written.
+    /// Updates which records the test expects after a crash. If only the process was killed, all written records must
+    /// survive. After a power cut or a failed sync, only synced records must.
     pub(super) fn crash(&mut self, is_kill: bool) {
         if !is_kill || self.has_failed_sync {
             self.end = self.synced_end;
@@ -94,7 +95,7 @@ impl Model {
         self.has_failed_sync = false;
     }
 
-    /// Recovery has opened the log. It must be in one of the possible states; from now on it stays in this one.
+    /// Checks that the recovered log is in one of the possible states, and makes that state the expected one.
     pub(super) fn recovered(&mut self, start: u64, end: u64) -> Check {
         let Some(truncation) = self.possible_truncation.take() else { return self.opened(start, end) };
         let mut before = self.clone();
@@ -141,7 +142,8 @@ impl Model {
         Ok(())
     }
 
-    /// A truncation has left the log with offsets from `start` to `end`.
+    /// Checks that the log's offset range, `start` to `end`, is a valid result of `truncation`, and updates the
+    /// expected state.
     pub(super) fn truncate(&mut self, truncation: &ExpectedTruncation, start: u64, end: u64) -> Check {
         let ExpectedTruncation { to, is_all, readable } = truncation;
         let batch_end = |offset: &u64| self.appended[index(*offset)].batch_end + 1;
@@ -173,7 +175,7 @@ impl Model {
         for offset in self.appended.len() as u64..end {
             self.appended.push(Appended::gap(offset, None));
         }
-        // Compaction may have removed a record for a later one that is gone now. It does not come back.
+        // Compaction may have removed a record in favour of a later one that is now truncated. It stays removed.
         for (offset, appended) in (0..).zip(&mut self.appended).skip(index(start)) {
             if !readable.contains(&offset) {
                 *appended = Appended::gap(appended.batch_end, appended.producer);
@@ -187,14 +189,15 @@ impl Model {
         Ok(())
     }
 
-    /// Adds records whose append begins now.
+    /// Adds records to the expected state before they are appended. Until the append succeeds, the log may or may not
+    /// have them.
     pub(super) fn begin_append(&mut self, records: Vec<Appended>) {
         assert_eq!(self.appended.len() as u64, self.end, "a poisoned log takes no records");
         self.appended.extend(records);
         self.truncated.clear();
     }
 
-    /// The latest arrival among the records below `start`.
+    /// The latest arrival time among the records below offset `start`.
     pub(super) fn youngest(&self, start: u64) -> Option<i64> {
         let from = index(self.start);
         let to = index(start);
@@ -205,7 +208,8 @@ impl Model {
             .max()
     }
 
-    /// The last append was refused and has written nothing.
+    /// Removes the last append's records from the expected state, because the log rejected the append and wrote
+    /// nothing.
     pub(super) fn refused(&mut self) {
         self.appended.truncate(index(self.end));
     }
@@ -231,7 +235,8 @@ impl Model {
         Ok(())
     }
 
-    /// The last batch of each producer and idempotency key: its stamp, first and last offset.
+    /// Returns the producer sequence, first offset and last offset of the last batch of each producer and idempotency
+    /// key.
     pub(super) fn last_batches(&self) -> BTreeMap<i64, (ProducerSequence, u64, u64)> {
         let batches =
             (0..).zip(self.written()).filter_map(|(offset, first)| Some((first.producer?, offset, first.batch_end)));
@@ -248,7 +253,8 @@ impl Model {
         self.compactions.iter().map(|compaction| compaction.end).max().unwrap_or(0)
     }
 
-    /// Whether some run can have removed the tombstone at `offset`: one after the horizon that an earlier run has set.
+    /// Whether compaction was allowed to remove the tombstone at `offset`. That takes two runs: one that starts the
+    /// tombstone's `delete.retention.ms`, and one after that time has passed.
     fn horizon_has_passed(&self, offset: u64) -> bool {
         let mut horizon = i64::MAX;
         self.compactions.iter().filter(|compaction| compaction.end > offset).any(|compaction| {

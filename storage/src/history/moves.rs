@@ -1,4 +1,4 @@
-//! The moves of a history: what can happen in one turn.
+//! The random operations (moves) from which a crash test chooses one in each turn.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::io::{Crash, Failure, FaultPlan, Operation, SplitMix};
 use crate::{CompactionPolicy, CompactionResult, CompactionRun, Error};
 
 impl World {
-    /// Selects a move and makes it.
+    /// Selects the crash test's next random operation, and runs it.
     pub(super) fn act(&mut self, turn: u64, random: &mut SplitMix) -> Result<Next, String> {
         let is_replication = self.role == Role::Follower && random.one_in(3);
         self.now += i64::try_from(random.below(80)).unwrap();
@@ -98,18 +98,18 @@ impl World {
         written.map_or_else(Outcome::Refused, |()| Outcome::Done)
     }
 
-    /// A move of a follower: appending the leader's batches, or a truncation. After a truncation a new leader epoch
-    /// begins.
+    /// Runs a random follower operation: appends the leader's batches, or truncates the log and starts a new leader
+    /// epoch.
     fn follow(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<Next, String> {
         let partition = &mut self.partitions[at];
-        // Collected before a truncation and written behind it, as a node may do.
+        // Collected before a truncation and written after it, as can happen on a node.
         let old_points = BTreeMap::from([(partition.tp.clone(), partition.log().synced_end())]);
         let end = partition.model.end;
         let (name, outcome) = match random.below(8) {
             0..4 => ("replicate", partition.replicate(random, self.now, &format!("{turn}"))?),
             4..6 => ("truncate the end", partition.truncate(end.saturating_sub(random.below(12)), false)?),
             6 => ("truncate", partition.truncate(random.below(end + 3), false)?),
-            _ => ("begin anew", partition.truncate(random.below(end + 30), true)?),
+            _ => ("start again", partition.truncate(random.below(end + 30), true)?),
         };
         self.report(format!(
             "{turn}: {name} {at}: {outcome:?}, at step {}, ends {}",
@@ -138,15 +138,15 @@ impl World {
         self.may_fail(begun).map(|ok| if ok { Next::Continue } else { Next::Restart(Crash::Kill) })
     }
 
-    /// Repairs a poisoned log.
+    /// Runs the automatic repair on a log that rejects writes after a disk failure.
     fn repair(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<Next, String> {
         let moment = self.moment();
         let repaired = self.partitions[at].log.as_mut().unwrap().repair(moment);
-        self.report(format!("{turn}: mend {at}: {repaired:?}, at step {}", self.disk.steps()));
+        self.report(format!("{turn}: repair {at}: {repaired:?}, at step {}", self.disk.steps()));
         if self.may_fail(repaired)? {
             self.partitions[at].repaired()?;
-            // The repair may have finished a follower's truncation, or removed an epoch that began behind unsynced
-            // records. A node begins its epoch before each append.
+            // The repair may have finished a follower's truncation, or removed an epoch that started after unsynced
+            // records. A node calls `begin_epoch` before each append.
             let partition = &mut self.partitions[at];
             partition.epoch += i32::from(self.role == Role::Follower);
             let epoch = LeaderEpoch::new(partition.epoch);
@@ -156,13 +156,13 @@ impl World {
             }
             if self.faulty_for == 0 {
                 check::log(&self.disk, &self.partitions[at], random)
-                    .map_err(|why| format!("{}, mended: {why}", self.partitions[at].tp))?;
+                    .map_err(|why| format!("{}, repaired: {why}", self.partitions[at].tp))?;
             }
         }
         Ok(Next::Continue)
     }
 
-    /// Moves that do not write records.
+    /// Runs one of the crash test's random operations that write no records.
     fn other_move(&mut self, turn: u64, at: usize, what: u64, random: &mut SplitMix) -> Result<Next, String> {
         let partition = &mut self.partitions[at];
         match what {
@@ -228,7 +228,7 @@ impl World {
         }
     }
 
-    /// Cuts the power at one of the next steps.
+    /// Schedules a simulated power cut during one of the next disk operations.
     fn cut_power_soon(&mut self, turn: u64, random: &mut SplitMix) {
         if self.faulty_for == 0 {
             let within = random.pick(&[6, 20, 60]);
@@ -238,7 +238,7 @@ impl World {
         }
     }
 
-    /// Gives the disk faults for some turns.
+    /// Makes the simulated disk inject faults during the test's next few operations.
     pub(super) fn add_faults(&mut self, turn: u64, random: &mut SplitMix) {
         let mut plan = FaultPlan { seed: random.next() | 1, ..FaultPlan::default() };
         if random.one_in(2) {

@@ -1,4 +1,4 @@
-//! One partition of a history: its log, the model of it, and the operations on both.
+//! One partition in a crash test: its log, its model, and the operations that are applied to both.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -20,9 +20,9 @@ use crate::{Error, LogConfig, PartitionLog, RemovedSegments, RetentionPolicy};
 #[derive(Debug)]
 pub(super) enum Outcome {
     Done,
-    /// The operation has changed nothing, and the log goes on.
+    /// The operation has changed nothing, and the log remains usable.
     Refused(Error),
-    /// The log takes no more writes.
+    /// The log accepts no more writes.
     Poisoned(Error),
 }
 
@@ -33,21 +33,21 @@ pub(super) struct Partition {
     pub(super) model: Model,
     pub(super) log: Option<PartitionLog>,
     pub(super) is_poisoned: bool,
-    /// A compaction has failed in a way that only a restart repairs.
+    /// Whether a compaction has failed in a way that only a restart repairs.
     pub(super) is_compaction_broken: bool,
-    /// The log may have lost the producers of deleted records: the disk was faulty during the deletion, or the log was
-    /// truncated.
+    /// Whether the log is allowed to have lost the producer state of deleted records, because the disk was faulty
+    /// during the deletion or the log was truncated.
     pub(super) may_forget_producers: bool,
     pub(super) epoch: i32,
     /// The time by a clock that never jumps.
     pub(super) time: i64,
-    /// By how much jumps of the wall clock can have made records older.
+    /// The most that wall clock jumps can have added to the apparent age of records.
     pub(super) ahead: i64,
     /// Files that wait to be removed.
     pub(super) removed: Vec<RemovedSegments>,
-    /// Syncs that wait to be run.
+    /// Background syncs that were requested, and that the test will run later.
     pub(super) detached: Vec<DetachedSync>,
-    /// The log was closed without an error, so the next start must not read it.
+    /// The log was closed without an error, so the next startup must not read it.
     pub(super) was_closed: bool,
     pub(super) clients: Clients,
 }
@@ -77,7 +77,7 @@ impl Partition {
         std::path::Path::new(super::ROOT).join(self.tp.to_string())
     }
 
-    /// The process has ended.
+    /// Simulates the exit of the process.
     pub(super) fn end(&mut self) {
         self.log = None;
         self.removed.clear();
@@ -87,7 +87,7 @@ impl Partition {
         self.is_compaction_broken = false;
     }
 
-    /// Recovery has opened the log.
+    /// Takes over a log that recovery has opened, and checks it against the model.
     pub(super) fn opened(&mut self, log: PartitionLog) -> Check {
         self.may_forget_producers |= self.model.possible_truncation.is_some();
         self.model.recovered(log.log_start().get(), log.log_end().get())?;
@@ -98,7 +98,7 @@ impl Partition {
         Ok(())
     }
 
-    /// A poisoned log takes writes again. It ends where recovery would have ended it, and all of it is synced.
+    /// Checks a log after automatic repair: it must end where recovery would have ended it, and be fully synced.
     pub(super) fn repaired(&mut self) -> Check {
         let (start, end, synced) =
             self.log.as_ref().map(|log| (log.log_start(), log.log_end(), log.synced_end())).unwrap();
@@ -174,7 +174,8 @@ impl Partition {
         Outcome::Done
     }
 
-    /// Syncs the journal if it can take the records, and otherwise the segment.
+    /// Makes the appended records durable: through the journal (write-ahead log) if it accepts them, and otherwise by
+    /// syncing the segment.
     pub(super) fn make_durable(&mut self) -> Outcome {
         PartitionLog::sync_in_journal([self.log()]);
         self.update_synced_end();
@@ -191,7 +192,8 @@ impl Partition {
         }
     }
 
-    /// Trims the log to `thousandths` of the high watermark.
+    /// Deletes the records below a fraction of the high watermark. For example, with `thousandths` 250 and a high
+    /// watermark of 40, deletes the records below offset 10.
     pub(super) fn trim(&mut self, thousandths: u64) -> Result<Outcome, String> {
         let to = self.high_watermark() * thousandths / 1000;
         self.model.possible_starts.push(to.max(self.model.start));
@@ -235,7 +237,8 @@ impl Partition {
         }
     }
 
-    /// Rolls and trims sync the log.
+    /// Copies the log's synced end offset into the test's expected state. This is needed after a roll or a trim, which
+    /// can sync the log as a side effect.
     pub(super) fn update_synced_end(&mut self) {
         self.model.synced_end = self.model.synced_end.max(self.log().synced_end().get());
     }
@@ -258,7 +261,8 @@ impl Partition {
         }
     }
 
-    /// Appends batches as a follower: with gaps between them, without records, and from a new leader.
+    /// Appends random batches as a follower would. They may have offset gaps, be empty, or belong to a new leader
+    /// epoch.
     pub(super) fn replicate(&mut self, random: &mut SplitMix, now: i64, tag: &str) -> Result<Outcome, String> {
         let mut writer = self.batch_writer(now);
         let mut batches = Vec::new();
@@ -291,7 +295,7 @@ impl Partition {
         }
     }
 
-    /// Truncates the log, or removes all records and begins at `to`.
+    /// Truncates the log to offset `to`. With `is_all`, instead removes all records and restarts the log at `to`.
     pub(super) fn truncate(&mut self, to: u64, is_all: bool) -> Result<Outcome, String> {
         let reader = self.log().reader();
         // Without knowing what is readable, the result could not be checked.
@@ -317,7 +321,7 @@ impl Partition {
             let end = self.log().log_end().get();
             self.model.truncate(&truncation, start, end)?;
             ensure!(self.log().synced_end().get() == end, "a truncated log is not synced");
-            // The old end of a file is gone, or the file is.
+            // The truncation has shortened or removed files, so reading a held range may fail.
             self.clients.check_held(true)?;
             self.clients.continue_after_repair(end);
         }

@@ -1,5 +1,5 @@
-//! Clients that read a log while it changes: one reads from the start to the end, others hold ranges of files and send
-//! them later.
+//! Simulated clients that read a log while it changes. One reads from start to end; the others hold file ranges and
+//! read them later.
 
 use super::model::Model;
 use super::scan::records;
@@ -7,14 +7,15 @@ use super::{Check, ensure, offset};
 use crate::io::SplitMix;
 use crate::{FileRange, Located, LogReader, ReadMode, ReadResult};
 
-/// Ranges of files that a client holds, and their content when it found them.
+/// Byte ranges of segment files that a simulated client will read later, with a copy of their original contents for
+/// comparison.
 #[derive(Debug)]
 struct HeldRanges {
     ranges: Vec<FileRange>,
     bytes: Vec<Vec<u8>>,
 }
 
-/// The clients of one partition. They keep the reader over all that happens to the log until the process ends.
+/// The clients of one partition. They keep the same reader until the process exits, whatever happens to the log.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     reader: Option<LogReader>,
@@ -23,25 +24,27 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// The log was opened and ends at `end`.
+    /// Gives the simulated clients the reader of a newly opened log, and caps their position at the log end offset
+    /// `end`.
     pub(super) fn start(&mut self, reader: LogReader, end: u64) {
         self.reader = Some(reader);
         self.next = self.next.min(end);
     }
 
-    /// The last segment was replaced, and the log ends at `end`.
+    /// Resets the simulated clients after automatic repair has replaced the last segment: drops their file ranges, and
+    /// caps their position at the new log end offset `end`.
     pub(super) fn continue_after_repair(&mut self, end: u64) {
         self.next = self.next.min(end);
         self.held.clear();
     }
 
-    /// The process has ended.
+    /// Simulates the exit of the process.
     pub(super) fn stop(&mut self) {
         self.reader = None;
         self.held.clear();
     }
 
-    /// The client that reads to the end reads on. It never goes back, and gets no error unless the disk returns one.
+    /// Advances the sequential client. It must never move backwards, and must get no error unless the disk returns one.
     pub(super) fn read_on(&mut self, model: &Model, upper: u64, bytes: usize, may_fail: bool) -> Check {
         let Some(reader) = &self.reader else { return Ok(()) };
         let upper = offset(upper);
@@ -63,7 +66,7 @@ impl Clients {
         Ok(())
     }
 
-    /// A client finds ranges of files, to send them later.
+    /// Simulates a slow fetch: locates batches in the segment files, and keeps their byte ranges to be read later.
     pub(super) fn hold(&mut self, model: &Model, upper: u64, random: &mut SplitMix, may_fail: bool) -> Check {
         let start = model.start;
         let Some(reader) = self.reader.as_ref().filter(|_| upper > start) else { return Ok(()) };
@@ -93,7 +96,8 @@ impl Clients {
         Ok(())
     }
 
-    /// The ranges that clients hold have the same content, whatever has happened to the files.
+    /// Checks that the file ranges which simulated clients located earlier still have the same contents, even if the
+    /// files have since been deleted or replaced. `may_fail` allows read errors.
     pub(super) fn check_held(&mut self, may_fail: bool) -> Check {
         for HeldRanges { ranges, bytes } in self.held.drain(..) {
             for (range, bytes) in ranges.iter().zip(bytes) {

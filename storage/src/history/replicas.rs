@@ -1,6 +1,5 @@
-//! Two replicas of one partition on two disks. One leads, the other copies its log. The seed selects appends, fetches,
-//! trims, compactions, changes of the leader, lost disks and crashes. At the end both replicas must have the same
-//! records.
+//! Crash tests with a leader and a follower of one partition, on two disks. The seed selects appends, fetches, trims,
+//! compactions, leader changes, lost disks and crashes. At the end, both replicas must have the same records.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,7 +32,7 @@ struct Replica {
     log: Option<PartitionLog>,
     /// Files that wait to be removed.
     removed: Vec<RemovedSegments>,
-    /// A compacted segment that has not its final name yet.
+    /// A compacted segment that does not have its final name yet.
     replaced: Option<ReplacedSegments>,
 }
 
@@ -61,9 +60,9 @@ struct Replicas {
     replicas: [Replica; 2],
     leader: usize,
     epoch: i32,
-    /// Whether the follower has all records below the high watermark. Only then it can become the leader.
+    /// Whether the follower has all records below the high watermark, which it needs to become the leader.
     is_in_sync: bool,
-    /// Whether the follower has to find out first where its log and the leader's part.
+    /// Whether the follower must first find the offset at which its log diverges from the leader's.
     must_truncate: bool,
     high_watermark: u64,
     /// All records below the high watermark.
@@ -152,7 +151,8 @@ impl Replicas {
         disk.set_plan(FaultPlan { cut_at: Some(cut_at), seed: random.next() | 1, ..FaultPlan::default() });
     }
 
-    /// The result of an operation on a replica. `None` if its power was cut: then it has restarted.
+    /// Unwraps the result of an operation on replica `at`. If a simulated power cut interrupted the operation, restarts
+    /// the replica and returns `None`.
     fn result<T>(&mut self, at: usize, result: Result<T, Error>, random: &mut SplitMix) -> Result<Option<T>, String> {
         match result {
             Ok(value) => Ok(Some(value)),
@@ -199,7 +199,7 @@ impl Replicas {
         self.advance_high_watermark()
     }
 
-    /// The high watermark is the least synced end of the replicas in sync.
+    /// Advances the high watermark to the lowest synced end offset among the in-sync replicas.
     fn advance_high_watermark(&mut self) -> Check {
         let leader = &self.replicas[self.leader];
         let follower = &self.replicas[self.follower()];
@@ -214,19 +214,20 @@ impl Replicas {
         Ok(())
     }
 
-    /// The follower truncates its log to where it agrees with the leader's, if it has to, and copies some batches.
+    /// Simulates one follower fetch: truncates the follower's log where it diverges from the leader's, if necessary,
+    /// and copies some batches.
     fn fetch(&mut self, max_bytes: usize, random: &mut SplitMix) -> Check {
         let leader = self.leader;
         let follower = self.follower();
         if self.must_truncate {
             let mut asked = self.replicas[follower].log().last_epoch();
             while let Some(epoch) = asked {
-                let answer = self.replicas[leader]
+                let response = self.replicas[leader]
                     .log()
                     .epoch_end(epoch)
                     .ok_or_else(|| format!("the leader does not know {epoch:?}"))?;
-                let truncated = self.replicas[follower].log().truncate_to_epoch_end(answer);
-                self.events.push(format!("   epoch {epoch:?} ends at {answer:?}: {truncated:?}"));
+                let truncated = self.replicas[follower].log().truncate_to_epoch_end(response);
+                self.events.push(format!("   epoch {epoch:?} ends at {response:?}: {truncated:?}"));
                 let Some(next) = self.result(follower, truncated, random)? else { return Ok(()) };
                 asked = next;
             }
@@ -272,7 +273,7 @@ impl Replicas {
         self.advance_high_watermark()
     }
 
-    /// Returns false if the power was cut.
+    /// Deletes the records below offset `to` on replica `at`. Returns false if a simulated power cut interrupted this.
     fn trim(&mut self, at: usize, to: u64, random: &mut SplitMix) -> Result<bool, String> {
         let trimmed = self.replicas[at].log().trim_to(offset(to));
         let removed = self.result(at, trimmed, random)?;
@@ -394,8 +395,8 @@ impl Replicas {
         self.compare()
     }
 
-    /// Both replicas have the same records, and these are the committed ones. Each replica is compacted by itself, so
-    /// of a compacted log only the last record of each key is compared.
+    /// Checks that both replicas have exactly the committed records. The replicas compact independently, so in a
+    /// compacted log only the last record of each key is compared.
     fn compare(&self) -> Check {
         let logs: Vec<_> = self.replicas.iter().map(|replica| replica.log.as_ref().unwrap()).collect();
         let start = logs[0].log_start().max(logs[1].log_start()).get();

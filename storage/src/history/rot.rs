@@ -1,5 +1,5 @@
-//! Changes one bit in each region of each kind of file. The change must be detected or harmless. Readers never get a
-//! wrong record.
+//! Bit rot tests, which flip one bit in each region of each kind of file. The flip must be detected or harmless, and
+//! readers must never get a wrong record.
 //!
 //! Some data has no checksum: `recovery-point-offset-checkpoint`, `leader-epoch-checkpoint` and the leader epoch of a
 //! batch. After a change there the log may have another epoch, but all records that it returns are right.
@@ -64,13 +64,13 @@ fn compact(partition: &mut Partition, now: i64) -> Result<(), Error> {
 enum End {
     /// All logs were closed.
     Closed,
-    /// Killed, with prepared zeros behind the last batch.
+    /// Killed, with preallocated zeros after the last batch.
     Killed,
     /// Killed during a compaction that has left a file with this suffix.
     MidCompaction(&'static str),
 }
 
-/// A log that was rolled, compacted and trimmed, and has had three leaders.
+/// Builds the log for the bit rot tests. It has been rolled, compacted and trimmed, and has three leader epochs.
 fn directory(end: End) -> (Faulty, Partition) {
     let disk = Faulty::new();
     let tp = TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) };
@@ -119,7 +119,7 @@ fn directory(end: End) -> (Faulty, Partition) {
                 disk.set_plan(FaultPlan { cut_at: Some(step), ..FaultPlan::default() });
                 partition.end();
                 partition.model.compactions.clone_from(&compactions);
-                // The steps of the start come first.
+                // Startup uses some disk steps before the compaction does.
                 if open(&mut partition, &disk).is_ok() {
                     let _ = compact(&mut partition, now);
                 }
@@ -143,18 +143,18 @@ fn files(disk: &Faulty, directory: &Path) -> Vec<PathBuf> {
     entries.map(|entry| directory.join(entry.name)).collect()
 }
 
-/// The effect of a changed bit.
+/// How a flipped bit in a file affects recovery and readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
     Harmless,
-    /// The start refuses the log.
+    /// Recovery rejects the log.
     Refused,
     /// Readers get an error.
     ReadError,
-    /// Records have another leader epoch.
+    /// Records are returned with a wrong leader epoch.
     OtherEpoch,
-    /// A batch has another offset between those of its neighbours. This is possible only in a file that compaction has
-    /// not installed yet: no CRC covers offsets, and the file has no index.
+    /// A batch has a wrong offset that still lies between its neighbours' offsets. This can go undetected only in a
+    /// compacted file that is not installed yet, because no CRC covers offsets and that file has no index.
     OtherOffset,
     /// The directory seems to belong to another topic and was moved aside unchanged.
     MovedAside,
@@ -191,7 +191,7 @@ fn is_offset(disk: &Faulty, path: &Path, byte: u64) -> bool {
     swap && dumped.is_ok() && offsets.iter().any(|offset| offset.contains(&byte))
 }
 
-/// Changes a bit, starts, and reads.
+/// Flips one bit in the file at `path`, recovers and reads the log, and returns the effect of the damage.
 fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Result<Effect, String> {
     let disk = whole.after_crash(Crash::KeepAll);
     disk.flip_bit(path, byte, bit).unwrap();
@@ -259,7 +259,8 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
     }
 }
 
-/// Changes one bit in about 80 bytes of each file, or in each byte of a smaller one.
+/// Tests single bit flips at about 80 positions in each file, or at every byte of a smaller file. Counts their effects
+/// in `seen`.
 fn flip_all(end: End, seen: &mut BTreeMap<(String, Effect), u64>) -> Check {
     let (whole, partition) = directory(end);
     let files: Vec<_> =
@@ -279,7 +280,7 @@ fn flip_all(end: End, seen: &mut BTreeMap<(String, Effect), u64>) -> Check {
     Ok(())
 }
 
-/// With a changed bit anywhere in any file, either the start refuses the log and has changed nothing, or readers get
+/// With a changed bit anywhere in any file, either recovery rejects the log and has changed nothing, or readers get
 /// right records up to an error, which `tidegate log verify` finds as well, or the change has no effect.
 #[test]
 fn a_changed_bit_gives_no_wrong_record() {

@@ -1,4 +1,4 @@
-//! Reading records and checking them as a client does.
+//! Reads and validates records as a client would, for the crash tests.
 
 use bytes::Bytes;
 use tidegate_types::batch::StoredBatches;

@@ -1,4 +1,5 @@
-//! One history: a data directory on a faulty disk, a few partitions, and the moves that a seed selects.
+//! Runs one crash test history: a data directory with a few partitions on a faulty disk, and the operations that the
+//! seed selects.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +18,7 @@ use crate::{Error, Store};
 pub(super) struct World {
     pub(super) seed: u64,
     pub(super) role: Role,
-    /// 0 if the data directory has no journal.
+    /// The size of the journal (write-ahead log) in bytes; 0 if the test runs without one.
     pub(super) journal_bytes: u64,
     pub(super) disk: Faulty,
     pub(super) store: Option<Store>,
@@ -26,10 +27,10 @@ pub(super) struct World {
     pub(super) now: i64,
     /// The sum of the wall clock's jumps.
     pub(super) jumped: i64,
-    /// The sum of its jumps forward.
+    /// The sum of the simulated wall clock's forward jumps.
     pub(super) ahead: i64,
     pub(super) topics: u64,
-    /// For how many more turns the disk has faults.
+    /// For how many more test operations the simulated disk injects faults.
     pub(super) faulty_for: u64,
     pub(super) was_faulty: bool,
     /// What has happened, for the report of a failure.
@@ -37,7 +38,7 @@ pub(super) struct World {
     pub(super) crashes: u64,
 }
 
-/// What follows a turn.
+/// Whether the crash test continues or restarts the simulated process after an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Next {
     Continue,
@@ -71,8 +72,8 @@ impl World {
         }
     }
 
-    /// Plays `turns` turns without those in `left_out`. Then it closes all logs, cuts the power, and opens them once
-    /// more.
+    /// Runs `turns` random operations, skipping those whose numbers are in `left_out`. Then closes all logs, cuts the
+    /// power, and opens the logs once more.
     pub(super) fn play(&mut self, turns: u64, left_out: &[u64]) -> Check {
         self.start(&mut SplitMix(self.seed ^ 1))?;
         for turn in (0..turns).filter(|turn| !left_out.contains(turn)) {
@@ -91,7 +92,7 @@ impl World {
         self.check(&mut random)
     }
 
-    /// The time by both clocks.
+    /// The current simulated time, on both the wall clock and the monotonic clock.
     pub(super) fn moment(&self) -> Moment {
         let monotonic = Duration::from_millis((self.now - self.jumped).unsigned_abs());
         Moment { wall: Timestamp::from_millis(self.now), monotonic }
@@ -121,8 +122,8 @@ impl World {
         self.restart(crash, random)
     }
 
-    /// Whether an operation has succeeded. It may fail only while the disk has faults, and never with
-    /// [`Error::Corrupt`].
+    /// Returns whether an operation succeeded. Fails the test if the operation failed on a disk without injected
+    /// faults, or with [`Error::Corrupt`].
     pub(super) fn may_fail<T>(&self, result: Result<T, Error>) -> Result<bool, String> {
         match result {
             Ok(_) => Ok(true),
@@ -132,7 +133,7 @@ impl World {
         }
     }
 
-    /// As [`World::may_fail`].
+    /// Fails the test if the log rejected an operation on a disk without injected faults, or reported corruption.
     pub(super) fn may_refuse(&self, outcome: Outcome) -> Check {
         match outcome {
             Outcome::Done => Ok(()),
@@ -147,7 +148,7 @@ impl World {
         }
     }
 
-    /// Closes all logs as a node does that stops, and saves the recovery points.
+    /// Closes all logs and saves the recovery points, as in a clean shutdown.
     pub(super) fn close(&mut self, random: &mut SplitMix) -> Check {
         let mut points = BTreeMap::new();
         for at in 0..self.partitions.len() {
@@ -176,20 +177,20 @@ impl World {
             let written = self.store.as_ref().unwrap().write_recovery_points(&points);
             self.may_fail(written)?;
         }
-        // The next start trusts the logs, not this marker.
+        // The next startup trusts the logs, not this marker.
         let marked = self.store.as_ref().unwrap().note_clean_stop(1);
         self.may_fail(marked)?;
         Ok(())
     }
 
-    /// Ends the process, leaves on the disk what `crash` says, and starts another process.
+    /// Stops the simulated process, applies `crash` to the disk, and starts a new process.
     fn restart(&mut self, crash: Crash, random: &mut SplitMix) -> Check {
         self.crash(crash);
         self.start(random)
     }
 
     fn crash(&mut self, crash: Crash) {
-        // If the disk refuses even the marker of a failed sync, nothing protects a process that is killed alone.
+        // If even the `sync-failed` marker could not be written, a kill is not safe, so simulate a power cut instead.
         let has_marker = |partition: &Partition| self.disk.length(&partition.directory().join("sync-failed")).is_ok();
         let is_unprotected =
             self.partitions.iter().any(|partition| partition.model.has_failed_sync && !has_marker(partition));

@@ -1,4 +1,4 @@
-//! Compares each `.txnindex` with the markers of its log.
+//! Checks each aborted transaction index (`.txnindex`) against the transaction markers in the log.
 
 use std::ops::Range;
 use std::path::Path;
@@ -11,11 +11,12 @@ use crate::Error;
 use crate::io::{Io, read_exact_at};
 use crate::transactions::{AbortedTransaction, INDEX_SUFFIX, OpenTransaction, Transactions};
 
-/// The transactions of the batches so far.
+/// The transaction state built from the batches read so far.
 #[derive(Debug, Default)]
 pub(super) struct TransactionCheck {
     transactions: Transactions,
-    /// The first transactional batch. An index may know earlier ones, which were deleted or compacted.
+    /// The offset of the first transactional batch found in the log. A `.txnindex` may also refer to earlier batches,
+    /// which have since been deleted or compacted.
     known_from: Option<Offset>,
 }
 
@@ -32,8 +33,8 @@ impl TransactionCheck {
         self.transactions.all_open().collect()
     }
 
-    /// Checks the index of the segment `log`, whose batches in `offsets` were noted last. The index of the active
-    /// segment may end earlier or later.
+    /// Checks the `.txnindex` of the segment file `log`, which covers `offsets` and has just been read. The active
+    /// segment's index may end before or after these offsets.
     pub(super) fn check(
         &mut self,
         io: &dyn Io,
@@ -44,7 +45,7 @@ impl TransactionCheck {
         let path = log.with_extension(INDEX_SUFFIX);
         let note = |place: usize, reason: &str| {
             let position = (place * AbortedTransaction::BYTES) as u64;
-            let reason = format!("{reason}; the next start makes it again from the log");
+            let reason = format!("{reason}; the next startup rebuilds the index from the log");
             Ok(Some(Finding::note(Kind::TransactionIndex, &path, position, reason)))
         };
         let aborted = std::mem::take(&mut self.transactions.aborted);
@@ -52,7 +53,7 @@ impl TransactionCheck {
         let mut entries = match read(io, &path)? {
             SmallFile::Valid(entries) => entries,
             SmallFile::Absent => Vec::new(),
-            SmallFile::Damaged => return note(0, "it is damaged"),
+            SmallFile::Damaged => return note(0, "the index is damaged"),
         };
         entries.retain(|entry| !is_active || entry.marker_offset < offsets.end);
 
@@ -67,18 +68,18 @@ impl TransactionCheck {
                 None => is_unknown(entry.first_offset),
             };
             if !is_right {
-                return note(place, &format!("its abort at offset {} differs from the log", entry.marker_offset));
+                return note(place, &format!("the abort at offset {} differs from the log", entry.marker_offset));
             }
         }
 
         match expected.next().filter(|_| !is_active) {
-            Some(lost) => note(entries.len(), &format!("it lacks the abort at offset {}", lost.marker_offset)),
+            Some(lost) => note(entries.len(), &format!("the abort at offset {} is missing", lost.marker_offset)),
             None => Ok(None),
         }
     }
 }
 
-/// Reads an index, which can be larger than the other small files.
+/// Reads a `.txnindex` file, with a higher size limit than checkpoint files have.
 pub(super) fn read(io: &dyn Io, path: &Path) -> Result<SmallFile<Vec<AbortedTransaction>>, Error> {
     // A segment has at most 2 GiB, and a marker is more than twice as large as its entry.
     const BYTES_MAX: usize = 1 << 30;

@@ -1,4 +1,4 @@
-//! The checkpoints of offsets in a data directory, and their entries for a partition.
+//! Reads a data directory's offset checkpoints for verification, and looks up a partition's entries in them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,11 +21,11 @@ pub(super) struct CheckpointFiles {
     pub(super) readable: BTreeMap<TopicPartition, Offset>,
     /// The names of the damaged files.
     pub(super) damaged: Vec<&'static str>,
-    /// Findings about the files themselves.
+    /// The problems found in the checkpoint files themselves.
     pub(super) findings: Vec<Finding>,
 }
 
-/// The entries of one partition.
+/// The offsets that the checkpoint files store for one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct CheckpointValues {
     pub(super) start: Option<Offset>,
@@ -67,12 +67,12 @@ impl CheckpointFiles {
                     Kind::OffsetCheckpoint,
                     root.join(name),
                     0,
-                    "not a checkpoint of offsets; the node begins it anew",
+                    "not a valid offset checkpoint; the node replaces it with an empty one",
                 );
             }
             let reason = match *name {
-                FIRST_DIRTY => "not a checkpoint of offsets; the node starts with it only if its entries can be read",
-                _ => "not a checkpoint of offsets; the node does not start with it",
+                FIRST_DIRTY => "not a valid offset checkpoint; the node starts only if the entries can still be parsed",
+                _ => "not a valid offset checkpoint; the node cannot start until the file is repaired",
             };
             Finding::damage(Kind::OffsetCheckpoint, root.join(name), 0, reason)
         };

@@ -1,4 +1,5 @@
-//! Checks a data directory: its own files and its partitions. If a node may be writing, the check is repeated.
+//! Verifies a data directory: its top-level files and its partitions. If a running node may be changing the files, the
+//! check is repeated to rule out false findings.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -22,24 +23,23 @@ use crate::io::Io;
 /// The result of [`verify_all`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The partitions, by name.
+    /// The verification result of each partition, ordered by name.
     pub partitions: Vec<CheckResult>,
-    /// Findings about the data directory's own files.
+    /// The problems found in the data directory's top-level files, which belong to no partition.
     pub root: Summary,
 }
 
-/// The result for one partition.
+/// The result of verifying one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckResult {
     /// The partition's directory.
     pub directory: PathBuf,
-    /// The findings, and what was read.
+    /// The problems found in the partition, and the amount of data that was checked.
     pub summary: Summary,
 }
 
-/// Checks a partition's directory once: the CRC and the records of every batch, that no offsets are missing where the
-/// log was not compacted, and that the partition's small files and the data directory's checkpoints agree with the
-/// batches.
+/// Checks a partition's directory once. Verifies the CRC and records of every batch, that an uncompacted log has no
+/// offset gaps, and that the partition's other files and the data directory's checkpoints agree with the batches.
 ///
 /// # Errors
 /// [`Error::Io`]. Damage is not an error, but a finding in the summary.
@@ -50,8 +50,8 @@ pub fn verify(io: &dyn Io, directory: &Path) -> Result<Summary, Error> {
     Ok(summary)
 }
 
-/// Checks a data directory or a partition's directory, as [`verify`] does, and the journal. A log whose last records
-/// are only in the journal gets a note, and is not checked.
+/// Like [`verify`], but accepts a data directory as well as a partition's directory, and also checks the journal. A log
+/// whose last records are only in the journal is reported in a note and is not checked.
 ///
 /// If a node is running, a batch may be read while it is written, or a file may be removed. Therefore, if there are
 /// findings, `again` decides whether to repeat the check; its argument is the number of checks so far. Only findings
@@ -122,12 +122,12 @@ fn settled(
     seen
 }
 
-/// Whether a listed file no longer exists.
+/// Whether the error means that a file was removed after its directory was listed.
 fn is_gone(error: &Error) -> bool {
     matches!(error, Error::Io { source, .. } if source.kind() == ErrorKind::NotFound)
 }
 
-/// The partitions' directories at `path`, in order, and whether `path` is a data directory.
+/// Lists the partition directories at `path` in order, and returns whether `path` is a whole data directory.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Directory`] if there are none and `path` is not a data directory.
@@ -148,7 +148,7 @@ pub(super) fn partitions(io: &dyn Io, path: &Path) -> Result<(Vec<PathBuf>, bool
         }
     }
     if found.is_empty() && !is_data_directory(io, path)? {
-        return Err(Error::Directory { path: path.to_owned(), reason: "no partition's directory is here".to_owned() });
+        return Err(Error::Directory { path: path.to_owned(), reason: "it contains no partitions".to_owned() });
     }
     found.sort_unstable();
     Ok((found, true))
@@ -168,7 +168,7 @@ pub(super) fn is_data_directory(io: &dyn Io, path: &Path) -> Result<bool, Error>
     Ok(entries.iter().any(|entry| !entry.is_dir && [".lock", "meta.properties"].contains(&entry.name.as_str())))
 }
 
-/// Checks the data directory's own files.
+/// Checks the data directory's top-level files, such as `meta.properties` and the offset checkpoints.
 pub(super) fn check_root(io: &dyn Io, root: &Path) -> Result<Summary, Error> {
     let mut summary = Summary::default();
     let checkpoints = CheckpointFiles::read(io, root)?;
@@ -181,10 +181,10 @@ pub(super) fn check_root(io: &dyn Io, root: &Path) -> Result<Summary, Error> {
         for (tp, offset) in offsets.iter().filter(|(tp, _)| !there.contains(tp)) {
             let path = root.join(name);
             summary.find(if *offset > Offset::ZERO && name != FIRST_DIRTY {
-                let reason = format!("it says {offset} of {tp}, which has no directory here, or none with a log in it");
+                let reason = format!("the file lists offset {offset} for {tp}, but that partition's log is missing");
                 Finding::damage(Kind::OffsetCheckpoint, path, 0, reason)
             } else {
-                Finding::note(Kind::OffsetCheckpoint, path, 0, format!("it names {tp}, which has no directory here"))
+                Finding::note(Kind::OffsetCheckpoint, path, 0, format!("the listed partition {tp} has no directory"))
             });
         }
     }
@@ -197,7 +197,7 @@ pub(super) fn check_root(io: &dyn Io, root: &Path) -> Result<Summary, Error> {
                 Kind::MetaProperties,
                 path,
                 0,
-                "it is lost; the next start makes another, with another directory id",
+                "the file is missing; restore it from a copy of the data directory",
             ));
         }
         Ok(None) => {}
@@ -224,7 +224,7 @@ fn check_topics(io: &dyn Io, directories: &[PathBuf], summary: &mut Summary) -> 
         let (known, of) = *first.entry(tp.topic).or_insert((topic, directory));
         if known != topic {
             let reason = format!(
-                "it names topic id {topic}, but {} names {known}: a node does not open what is of another topic",
+                "the topic id is {topic}, but {} has {known}; a node does not open a log with the wrong topic id",
                 of.display()
             );
             summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, reason));

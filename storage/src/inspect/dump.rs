@@ -1,4 +1,4 @@
-//! Shows single files entry by entry: segments, indexes and checkpoints.
+//! Decodes segments, indexes and checkpoints entry by entry, for `tidegate log dump`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::segment::manifest;
 use crate::segment::time_index::TimeIndex;
 use crate::transactions::{AbortedTransaction, OpenTransaction};
 
-/// Passes every batch of a `.log` file and its position to `show`. Returns the damage after the last good batch, if
+/// Passes every batch of a `.log` file and its position to `show`. Returns the damage after the last valid batch, if
 /// there is any.
 ///
 /// # Errors
@@ -47,7 +47,7 @@ pub fn dump(
     Ok(damage.map(|reason| Finding::damage(Kind::Batch, path, end, reason)))
 }
 
-/// An entry of a file that is not a segment.
+/// One decoded entry of an index, checkpoint or other auxiliary file, as `tidegate log dump` shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DumpEntry {
     /// In `.index`: the batch that ends with `offset` begins at `position`.
@@ -57,44 +57,43 @@ pub enum DumpEntry {
         /// The position of the batch in the `.log` file.
         position: u32,
     },
-    /// In `.timeindex`: no batch up to the one that ends with `offset` has a later timestamp.
+    /// An entry of `.timeindex`: `timestamp` is the largest timestamp in the segment up to and including `offset`.
     TimeIndex {
-        /// In ms since 1970-01-01 UTC.
+        /// The largest record timestamp so far, in ms since 1970-01-01 UTC.
         timestamp: i64,
         /// The last offset of the first batch with this timestamp.
         offset: u64,
     },
-    /// In `.txnindex`.
+    /// In `.txnindex`: an aborted transaction.
     Aborted(AbortedTransaction),
-    /// In `.idempotency`: a transaction without a marker.
+    /// An entry of `.idempotency` (the producer state file): a transaction that has no commit or abort marker yet.
     Open(OpenTransaction),
-    /// In `segment-checkpoint`.
+    /// An entry of `segment-checkpoint`, which describes the part of a segment that is known to be synced to disk.
     Segment {
         /// The segment's first offset.
         base: Offset,
-        /// The offset after its last one.
+        /// The offset after the segment's last batch.
         end: Offset,
-        /// Size in bytes.
+        /// The size of the segment's synced part, in bytes.
         bytes: u64,
-        /// The largest timestamp; `None` without a batch.
+        /// The largest record timestamp in the segment; `None` if the segment is empty.
         max_timestamp: Option<i64>,
         /// CRC-32C of the segment's `.index`.
         index_crc: u32,
         /// CRC-32C of the segment's `.timeindex`.
         time_index_crc: u32,
-        /// When the last append came, in ms since 1970-01-01 UTC; `None` without a batch, and in files of version 0.
+        /// The time of the last append to the segment, in ms since 1970-01-01 UTC; `None` if the segment is empty or
+        /// the checkpoint has format version 0.
         last_arrival: Option<i64>,
     },
-    /// In `leader-epoch-checkpoint`.
+    /// In `leader-epoch-checkpoint`: the start of a leader epoch.
     Epoch {
-        /// The leader's epoch.
         epoch: i32,
         /// The epoch's first offset.
         start: Offset,
     },
     /// In `.snapshot` and `.idempotency`: the last batch of a producer.
     Producer {
-        /// The producer id.
         producer_id: i64,
         /// The producer's epoch.
         epoch: i16,
@@ -103,44 +102,35 @@ pub enum DumpEntry {
         /// The offset of the last record.
         last_offset: Offset,
     },
-    /// In `.idempotency`: the records of an idempotency key.
+    /// An entry of `.idempotency` (the producer state file): an idempotency key and the offset of the records sent with
+    /// it.
     Key(IdempotencyEntry),
-    /// In `partition.metadata`.
+    /// In `partition.metadata`: the topic id.
     Partition {
         /// The id of the partition's topic.
         topic: TopicId,
     },
-    /// In a checkpoint of offsets.
-    Offset {
-        /// The partition.
-        tp: TopicPartition,
-        /// The offset.
-        offset: Offset,
-    },
-    /// In the directory `journal`: a group of batches that a start would replay.
+    /// In an offset checkpoint: one partition's offset.
+    Offset { tp: TopicPartition, offset: Offset },
+    /// An entry of the journal (write-ahead log): consecutive batches of one log, which recovery would replay.
     JournalGroup {
-        /// The number of its frame.
+        /// The sequence number of the frame (one write to the journal) that contains these batches.
         frame: u64,
-        /// Where the batches belong.
+        /// The log, segment and position that the batches belong to.
         entry: journal::Entry,
-        /// Whether their CRC is right.
+        /// Whether these batches match the CRC that the journal stores for them.
         is_whole: bool,
     },
-    /// In `meta.properties`.
-    Property {
-        /// The name of the property.
-        key: String,
-        /// Its value.
-        value: String,
-    },
+    /// In `meta.properties`: one property.
+    Property { key: String, value: String },
 }
 
-/// Whether [`show`] can read a file with this name, or the journal's directory.
+/// Whether [`show`] can decode `path`, judging by its name. This includes the journal directory.
 pub fn is_small_file(path: &Path) -> bool {
     format_of(path).is_some() || path.ends_with(journal::DIRECTORY)
 }
 
-/// As [`show`], for the journal's directory.
+/// Like [`show`], for the journal's directory.
 fn show_journal<E>(
     io: &dyn Io,
     path: &Path,
@@ -199,7 +189,7 @@ fn format_of(path: &Path) -> Option<Format> {
 /// if there is any; the entries of a damaged index are shown as well. An error of `visit` ends the iteration.
 ///
 /// # Errors
-/// [`Error::Io`], also if the file does not exist.
+/// [`Error::Io`], including when the file does not exist.
 pub fn show<E>(
     io: &dyn Io,
     path: &Path,
@@ -298,13 +288,13 @@ fn last_of(producer_id: i64, known: &ProducerEntry) -> Option<DumpEntry> {
     Some(DumpEntry::Producer { producer_id, epoch: known.epoch, last_sequence, last_offset })
 }
 
-/// Reads a state file with all its entries, also expired ones.
+/// Decodes an `.idempotency` file, including its expired entries.
 pub(super) fn decode_kept(bytes: &[u8]) -> Option<ProducerState> {
     let at_last = Moment { wall: Timestamp::from_millis(i64::MAX), monotonic: Duration::MAX };
     state_file::decode(bytes, IdempotencyConfig { window_ms: i64::MAX, entries_max: usize::MAX }, at_last)
 }
 
-/// Passes the entries of an index, which may be wrong, to `visit`.
+/// Passes the entries of an index file to `visit`, even if the file is damaged.
 fn entries<const N: usize, E>(
     io: &dyn Io,
     path: &Path,
@@ -316,7 +306,7 @@ fn entries<const N: usize, E>(
     let bytes = match read(io, path, |bytes| Some(bytes.to_vec()))? {
         SmallFile::Valid(bytes) => bytes,
         SmallFile::Absent | SmallFile::Damaged => {
-            return Ok(Ok(Some(Finding::damage(kind, path, 0, "it is far too large for an index"))));
+            return Ok(Ok(Some(Finding::damage(kind, path, 0, "the file is too large to be an index"))));
         }
     };
     let (entries, rest) = bytes.as_chunks::<N>();
@@ -331,10 +321,10 @@ fn entries<const N: usize, E>(
             kind,
             path,
             whole,
-            format!("{} bytes are left, and an entry has {N}", rest.len()),
+            format!("the last index entry is incomplete: {} bytes are left, and an entry has {N}", rest.len()),
         ))));
     }
-    Ok(Ok((!rises(&bytes)).then(|| Finding::damage(kind, path, 0, "its entries do not rise"))))
+    Ok(Ok((!rises(&bytes)).then(|| Finding::damage(kind, path, 0, "entries are out of order"))))
 }
 
 /// Passes the entries of a file to `visit`, unless it is damaged.
@@ -349,7 +339,7 @@ fn all<T, E>(
     match read(io, path, parse)? {
         SmallFile::Valid(says) => Ok(shown(&says).iter().try_for_each(visit).map(|()| None)),
         SmallFile::Absent | SmallFile::Damaged => {
-            Ok(Ok(Some(Finding::damage(kind, path, 0, "it is damaged: it does not say what such a file says"))))
+            Ok(Ok(Some(Finding::damage(kind, path, 0, "the file is damaged and cannot be parsed"))))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Findings of a check.
+//! The types that describe what verification found in a data directory.
 
 use std::path::PathBuf;
 
@@ -7,12 +7,12 @@ use std::path::PathBuf;
 pub enum Severity {
     /// Data is lost or wrong.
     Damage,
-    /// The next start corrects it, and nothing is lost.
+    /// A problem that the next startup corrects without losing data.
     Note,
 }
 
 impl Severity {
-    /// The name in output.
+    /// The name shown in command output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Damage => "damage",
@@ -21,12 +21,12 @@ impl Severity {
     }
 }
 
-/// The subject of a finding.
+/// The kind of file or structure that a finding is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// A batch is missing or damaged.
     Batch,
-    /// A record is malformed, although the batch's CRC is right.
+    /// A record is malformed, although the batch's CRC is valid.
     Record,
     /// Segments are missing, or do not follow one another.
     Segment,
@@ -34,30 +34,30 @@ pub enum Kind {
     Gap,
     /// An incomplete write at the log's end.
     TornTail,
-    /// `.index`.
+    /// A problem in a segment's offset index (`.index`).
     Index,
-    /// `.timeindex`.
+    /// A problem in a segment's time index (`.timeindex`).
     TimeIndex,
-    /// `.txnindex`.
+    /// A problem in a segment's index of aborted transactions (`.txnindex`).
     TransactionIndex,
-    /// `segment-checkpoint`.
+    /// A problem in `segment-checkpoint`, the file that lists a log's synced segments.
     SegmentCheckpoint,
-    /// `leader-epoch-checkpoint`, or a batch that contradicts it.
+    /// A problem in `leader-epoch-checkpoint`, or a batch whose leader epoch contradicts that file.
     LeaderEpoch,
-    /// `.snapshot` or `.idempotency`.
+    /// A problem in a producer state file (`.snapshot` or `.idempotency`).
     Producers,
-    /// `partition.metadata`.
+    /// A problem in `partition.metadata`, which holds the topic id.
     PartitionMetadata,
-    /// A checkpoint of offsets in the data directory.
+    /// A problem in one of the data directory's offset checkpoint files.
     OffsetCheckpoint,
-    /// `meta.properties`.
+    /// A problem in `meta.properties`, which identifies the data directory.
     MetaProperties,
-    /// The journal is damaged, or has records that a segment lacks.
+    /// The journal (write-ahead log) is damaged, or has records that a segment lacks.
     Journal,
 }
 
 impl Kind {
-    /// The name in output.
+    /// The name shown in command output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Batch => "batch",
@@ -79,16 +79,16 @@ impl Kind {
     }
 }
 
-/// A finding of [`verify`](super::verify).
+/// One problem that [`verify`](super::verify) found in a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     pub severity: Severity,
     pub kind: Kind,
-    /// The file or directory.
+    /// The file or directory that has the problem.
     pub path: PathBuf,
-    /// The first byte that is concerned.
+    /// The position of the first affected byte.
     pub position: u64,
-    /// A description.
+    /// A description of the problem, for the operator.
     pub reason: String,
 }
 
@@ -107,15 +107,15 @@ impl Finding {
 pub struct Summary {
     /// The number of segments.
     pub segments: usize,
-    /// The number of good batches.
+    /// The number of valid batches.
     pub batches: u64,
-    /// The number of their records, without records below the log start.
+    /// The number of records in the valid batches, excluding records below the log start offset.
     pub records: u64,
-    /// The size of the good batches.
+    /// The size of the valid batches.
     pub bytes: u64,
-    /// Damage.
+    /// Findings of lost or incorrect data.
     pub findings: Vec<Finding>,
-    /// Findings that the next start corrects.
+    /// Findings that the next startup corrects.
     pub notes: Vec<Finding>,
 }
 

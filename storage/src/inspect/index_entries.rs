@@ -1,4 +1,4 @@
-//! The entries of an index file, compared one by one with the log.
+//! Steps through the entries of an index file so that verification can compare them with the log.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use crate::Error;
 use crate::error::is_short_of_handles;
 use crate::io::{Io, read_small};
 
-/// The entries of an index file. An iterator that remembers the first error.
+/// A cursor over the entries of an index file, used to compare them with the log. It remembers the first error found.
 pub(super) struct Entries<E> {
     entries: std::vec::IntoIter<E>,
     next: Option<E>,
@@ -45,7 +45,7 @@ impl<E> Default for Entries<E> {
 }
 
 impl<E: Copy> Entries<E> {
-    /// The entries in `bytes`, with `size` bytes each. `None` if the file is missing.
+    /// Parses the index file `bytes` into entries of `size` bytes each. `bytes` is `None` if the file is missing.
     pub(super) fn new(bytes: Option<&[u8]>, size: usize, parse: impl Fn(&[u8]) -> Option<Vec<E>>) -> Self {
         let mut entries = Self { size: size as u64, ..Self::default() };
         let Some(bytes) = bytes else {
@@ -54,7 +54,7 @@ impl<E: Copy> Entries<E> {
         };
         let whole = bytes.len() - bytes.len() % size;
         if whole < bytes.len() {
-            let reason = format!("its {} bytes are no whole number of entries of {size} bytes", bytes.len());
+            let reason = format!("the file size ({} bytes) is not a multiple of the entry size ({size})", bytes.len());
             entries.wrong = Some(IndexError::Is { position: whole as u64, reason });
             return entries;
         }
@@ -63,7 +63,7 @@ impl<E: Copy> Entries<E> {
                 entries.entries = all.into_iter();
                 entries.next = entries.entries.next();
             }
-            None => entries.wrong = Some(IndexError::Is { position: 0, reason: "its entries do not rise".to_owned() }),
+            None => entries.wrong = Some(IndexError::Is { position: 0, reason: "entries are out of order".to_owned() }),
         }
         entries
     }
@@ -73,7 +73,7 @@ impl<E: Copy> Entries<E> {
         self.wrong != Some(IndexError::Missing)
     }
 
-    /// The next entry; `None` after an error.
+    /// The next index entry to compare with the log; `None` once an error has been found in the index.
     pub(super) fn next(&self) -> Option<E> {
         self.next
     }
@@ -93,8 +93,8 @@ impl<E: Copy> Entries<E> {
     }
 }
 
-/// Reads an index next to the segment `log`. An unreadable or far too large file is returned as a single byte, which is
-/// not a valid index.
+/// Reads an index file of the segment file `log`. If the index is unreadable or larger than 64 MiB, returns a single
+/// byte instead, so that the caller reports the index as invalid.
 pub(super) fn read_index(io: &dyn Io, log: &Path, suffix: &str) -> Result<Option<Vec<u8>>, Error> {
     let path = log.with_extension(suffix);
     match read_small(io, &path) {

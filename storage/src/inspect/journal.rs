@@ -1,4 +1,4 @@
-//! Checks the journal against the segments, and replays it for a repair.
+//! Checks the journal (write-ahead log) against the segments, and replays it for a repair.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,28 +13,31 @@ use crate::journal::checkpoint::{self, Checkpoint};
 use crate::journal::replay::{Mode, Replayed, Target, log_directories, no_directory, replay};
 use crate::journal::{DIRECTORY, Journal};
 
-/// The result of checking the journal.
+/// The result of checking the journal (write-ahead log).
 #[derive(Debug, Default)]
 pub(super) struct JournalCheck {
-    /// Whether a start would replay anything.
+    /// Whether the journal (write-ahead log) has any batches that recovery would replay.
     pub(super) has_groups: bool,
-    /// For each log's directory whose last segment lacks records that the journal has, a note that says so.
+    /// An informational finding for each log whose last segment lacks records that are in the journal, keyed by the
+    /// log's directory.
     lacking: BTreeMap<PathBuf, Finding>,
     pub(super) damage: Vec<Finding>,
 }
 
 impl JournalCheck {
-    /// The note of a log that lacks records. Its other files cannot be checked before a replay.
+    /// Returns an informational finding if some of the log's records are only in the journal (write-ahead log). Such a
+    /// log cannot be checked until the journal is replayed.
     pub(super) fn lacking_in(&self, directory: &Path) -> Option<&Finding> {
         self.lacking.get(Path::new(directory.file_name()?))
     }
 
-    /// The number of logs that lack records.
+    /// The number of logs that have records only in the journal (write-ahead log).
     pub(super) fn lacking_logs(&self) -> usize {
         self.lacking.len()
     }
 
-    /// Takes the error of the journal or of one of its logs, if it is damage.
+    /// Records `error` as a finding if it indicates damage to the journal (write-ahead log) or a log. Returns any other
+    /// error.
     fn add(&mut self, error: Error, root: &Path) -> Result<(), Error> {
         self.damage.push(match error {
             Error::Corrupt { path, position, reason } => Finding::damage(Kind::Journal, path, position, reason),
@@ -45,20 +48,21 @@ impl JournalCheck {
     }
 }
 
-/// The data directory that has a log's directory.
+/// The data directory that contains a log's directory.
 pub(super) fn root_of(directory: &Path) -> &Path {
     directory
         .parent()
         .map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
-/// Whether `root` must have a journal: it is a data directory, and not just a folder with copied partitions.
+/// Whether `root` is expected to have a journal (write-ahead log). This is true if it has a readable `meta.properties`,
+/// which distinguishes a data directory from a folder of copied partitions.
 fn has_journal(io: &dyn Io, root: &Path) -> bool {
     read_identity(io, root).is_ok_and(|identity| identity.is_some())
 }
 
-/// Removes the marker of a clean shutdown. A copy of the directory may have left out the empty journal, which is needed
-/// from now on.
+/// Removes the clean shutdown marker. Without the marker, startup requires a journal (write-ahead log), so an empty
+/// journal is created if it was omitted from a copy of the directory.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -69,7 +73,7 @@ pub(super) fn take_back_clean_stop(io: &dyn Io, root: &Path) -> Result<(), Error
     shutdown_marker::take_back(io, root)
 }
 
-/// Replays the journal in `root` as `mode` says for each log's directory.
+/// Replays the journal (write-ahead log) in `root`. `mode` chooses the replay mode for each log's directory.
 fn replay_as(io: &dyn Io, root: &Path, mode: impl Fn(&Path) -> Result<Mode, Error>) -> Result<Option<Replayed>, Error> {
     let directory = root.join(DIRECTORY);
     let Some(checkpoint) = Checkpoint::read(io, &directory)? else {
@@ -87,7 +91,7 @@ fn replay_as(io: &dyn Io, root: &Path, mode: impl Fn(&Path) -> Result<Mode, Erro
     .map(Some)
 }
 
-/// Reads the journal of the data directory `root`, and compares its groups with the segments.
+/// Reads the journal (write-ahead log) of the data directory `root`, and compares its batches with the segments.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -113,7 +117,8 @@ pub(super) fn check_journal(io: &dyn Io, root: &Path) -> Result<JournalCheck, Er
     Ok(check)
 }
 
-/// The note that says which records of the log in `directory` are only in the journal, if there are any.
+/// Returns an informational finding if the log in `directory` has records that are in the journal (write-ahead log) but
+/// not yet in a segment.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -121,8 +126,8 @@ pub fn only_in_journal(io: &dyn Io, directory: &Path) -> Result<Option<Finding>,
     Ok(check_journal(io, root_of(directory))?.lacking_in(directory).cloned())
 }
 
-/// Writes all that can be read of the journal into the segments, and syncs them. Damage is an error unless
-/// `is_damage_known`.
+/// Writes every readable record in the journal (write-ahead log) to its segment, and syncs the segments. Damage is an
+/// error unless `is_damage_known` is set.
 ///
 /// # Errors
 /// [`Error::Io`], [`Error::Corrupt`].
@@ -141,7 +146,7 @@ pub(super) fn replay_readable(io: &dyn Io, root: &Path, is_damage_known: bool) -
     Ok(())
 }
 
-/// Empties the journal, and creates its directory if it is gone.
+/// Empties the journal (write-ahead log), and creates its directory if it is gone.
 ///
 /// # Errors
 /// [`Error::Io`].

@@ -1,13 +1,13 @@
-//! Restores lost metadata: finds the topics by the partitions' directories, and prepares a directory for new metadata.
-//! The crate `cluster` writes its contents.
+//! Rebuilds lost metadata: discovers the topics from the partition directories, and prepares a directory for the new
+//! metadata store. The `cluster` crate writes its contents.
 //!
 //! ```text
-//!   look      lock the directory, read the names and partition.metadata      nothing changes
+//!   inspect   lock the directory, read the names and partition.metadata      nothing changes
 //!   begin     create an empty metadata.new/                                  the caller fills it
 //!   finish    write the missing files, then rename metadata.new/             from now on a node can start
 //! ```
 //!
-//! If an attempt is interrupted before that, the next attempt starts again.
+//! If an attempt is interrupted before the rename, the next attempt starts over.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -28,22 +28,21 @@ use crate::kv::KvStore;
 
 const NEW: &str = "metadata.new";
 
-/// A topic that was found by its partitions' directories.
+/// A topic that was discovered from its partition directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundTopic {
-    /// The topic's id; a new one if it is lost.
+    /// The topic id read from the partition directories, or a newly generated id if none could be read.
     pub id: TopicId,
-    /// The topic's name.
     pub name: TopicName,
-    /// The number of partitions, up to the last one that has a directory.
+    /// The topic's partition count, inferred from the highest partition number that has a directory.
     pub partitions: u32,
-    /// The partitions without a directory. They will be empty.
+    /// The partitions whose directory is missing. They will be empty after the metadata is rebuilt.
     pub missing: Vec<u32>,
     /// Whether the topic was compacted.
     pub was_compacted: bool,
 }
 
-/// A data directory without metadata, which is locked.
+/// A locked data directory whose metadata is lost.
 #[derive(Debug)]
 pub struct LostMetadata {
     io: Arc<dyn Io>,
@@ -52,7 +51,7 @@ pub struct LostMetadata {
     cluster_id: ClusterId,
     topics: Vec<FoundTopic>,
     last_epoch: LeaderEpoch,
-    /// The directories of partitions without a topic id, and the id that each gets.
+    /// The partition directories whose topic id cannot be read, each with the topic id that will be written to it.
     missing_ids: BTreeMap<PathBuf, TopicId>,
     _lock: Box<dyn Lock>,
 }
@@ -60,10 +59,10 @@ pub struct LostMetadata {
 /// Opens the metadata of a stopped node. The lock keeps the node from starting.
 ///
 /// # Errors
-/// [`Error::Directory`] if there is none, or if a node uses the directory; otherwise as [`KvStore::open`].
+/// [`Error::Directory`] if there is no metadata or a node is using the directory; otherwise as for [`KvStore::open`].
 pub fn open_metadata(io: &dyn Io, root: &Path) -> Result<(KvStore, Box<dyn Lock>), Error> {
     let identity = read_identity(io, root)?.filter(|_| has_metadata(io, root));
-    let reason = "it is no data directory with a metadata/".to_owned();
+    let reason = "it has no metadata/; check that the path is a node's data directory".to_owned();
     let identity = identity.ok_or_else(|| Error::Directory { path: root.to_owned(), reason })?;
 
     let lock = lock_root(io, root)?;
@@ -71,7 +70,7 @@ pub fn open_metadata(io: &dyn Io, root: &Path) -> Result<(KvStore, Box<dyn Lock>
 }
 
 impl LostMetadata {
-    /// Finds the topics.
+    /// Locks the data directory and discovers its topics from the partition directories.
     ///
     /// # Errors
     /// [`Error::Directory`] if the metadata exists, if there are no partitions, if they contradict one another, or if a
@@ -81,7 +80,7 @@ impl LostMetadata {
         let entries = io.list(root).map_err(Error::io("list", root))?;
         check_format(io.as_ref(), root)?;
         if has_metadata(io.as_ref(), root) {
-            let reason = "its metadata/ is there. If it is damaged, move it away first; it is made again only where there is none";
+            let reason = "metadata/ already exists. If it is damaged, move it away first, then run this command again";
             return Err(refuse(reason.to_owned()));
         }
         let directories = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| root.join(entry.name));
@@ -90,7 +89,7 @@ impl LostMetadata {
             let Some(tp) = partition_of(&directory) else { continue };
             if tp.partition.get() >= limits::PARTITIONS_PER_TOPIC_MAX {
                 return Err(refuse(format!(
-                    "{tp} is no partition: a topic has at most {}",
+                    "{tp} is not a valid partition: a topic has at most {} partitions",
                     limits::PARTITIONS_PER_TOPIC_MAX
                 )));
             }
@@ -101,7 +100,7 @@ impl LostMetadata {
             found.entry(tp.topic).or_default().insert(tp.partition.get(), (directory, id));
         }
         if found.is_empty() {
-            return Err(refuse("it has no partitions that metadata could be made from".to_owned()));
+            return Err(refuse("it has no partitions from which to rebuild the metadata".to_owned()));
         }
         let lock = lock_root(io.as_ref(), root)?;
         let drawn = DirectoryIdentity { node_id: NodeId::new(1), directory_id: Uuid::new_v4(), cluster_id: None };
@@ -118,7 +117,8 @@ impl LostMetadata {
             ids.dedup();
             if ids.len() > 1 {
                 let reason = format!(
-                    "the partitions of {name} say that they belong to different topics ({METADATA}); move those away that are old"
+                    "the partitions of {name} belong to different topics according to {METADATA}; move the outdated \
+                     directories away"
                 );
                 return Err(refuse(reason));
             }
@@ -139,17 +139,18 @@ impl LostMetadata {
         self.identity
     }
 
-    /// The cluster id; a new one if it is lost.
+    /// The cluster id stored in the data directory, or a newly generated id if that is lost.
     pub fn cluster_id(&self) -> ClusterId {
         self.cluster_id
     }
 
-    /// The topics, by name.
+    /// The topics discovered from the partition directories, ordered by name.
     pub fn topics(&self) -> &[FoundTopic] {
         &self.topics
     }
 
-    /// The largest leader epoch of all partitions. New records need a larger one.
+    /// The highest leader epoch found in any partition. After the metadata is rebuilt, leaders must use epochs above
+    /// this value.
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.last_epoch
     }
@@ -170,7 +171,8 @@ impl LostMetadata {
         Ok(path)
     }
 
-    /// Removes the saved offsets of partitions without a directory. With them, the new empty logs could not be opened.
+    /// Removes the checkpoint entries of partitions that have no directory. These entries would prevent the new, empty
+    /// logs from opening.
     fn forget_missing(&self) -> Result<(), Error> {
         let is_missing = |tp: &TopicPartition| {
             self.topics.iter().any(|topic| topic.name == tp.topic && topic.missing.contains(&tp.partition.get()))
@@ -198,7 +200,7 @@ impl LostMetadata {
             write_topic_id(self.io.as_ref(), directory, *topic)?;
         }
         if read_identity(self.io.as_ref(), &self.root)?.is_none() {
-            // Only the partitions may be left, and a directory with an identity must have a journal.
+            // The journal may be lost too, and a directory with a `meta.properties` must have one.
             Journal::create(self.io.as_ref(), &self.root)?;
         }
         write_identity(
@@ -207,7 +209,7 @@ impl LostMetadata {
             &DirectoryIdentity { cluster_id: Some(self.cluster_id), ..self.identity },
         )?;
         let place = self.root.join("metadata");
-        // The rest of the old metadata. An empty directory would prevent the rename, too.
+        // Move the remains of the old metadata aside. Even an empty directory would prevent the rename.
         let aside = self.root.join(format!("metadata.{}-lost", Uuid::new_v4().simple()));
         match self.io.rename(&place, &aside) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -1,11 +1,11 @@
-//! Checks, shows and repairs a data directory. Only applying a [`Repair`] changes files; everything else works without
-//! a lock, and while a node is running.
+//! Verifies, dumps and repairs a data directory, for the `tidegate log` commands. Only applying a [`Repair`] changes
+//! files; verifying and dumping need no lock and work while a node is running.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `segment`, `index_entries`, `abort_index` | checks one segment and its indexes |
 //! | `partition`, `small_file`, `checkpoint_files` | checks one partition: its segments and its small files |
-//! | `segment_paths` | lists the segments as the next start would find them |
+//! | `segment_paths` | lists the segments as the next startup would find them |
 //! | `finding` | what a check reports |
 //! | `data_directory` | checks the data directory, and repeats checks |
 //! | `journal` | compares the journal with the segments, and replays it |
@@ -14,8 +14,9 @@
 //! | `dump` | shows single files |
 //! | `metadata` | restores lost metadata |
 //!
-//! *Damage* is data that is lost or wrong. A *note* is something that the next start corrects: a lost index, a lost
-//! checkpoint that only saves time, or an incomplete write that was never acknowledged.
+//! A finding is either *damage*, meaning that data is lost or wrong, or a *note* about something that the next startup
+//! corrects: a lost index, a lost checkpoint that only speeds up recovery, or an incomplete write that was never
+//! acknowledged.
 
 mod abort_index;
 mod checkpoint_files;

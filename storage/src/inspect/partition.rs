@@ -1,4 +1,4 @@
-//! Checks one partition: its segments, its small files, and how a start would open it.
+//! Verifies one partition's segments and other files, and predicts how recovery would treat them.
 
 use std::path::{Path, PathBuf};
 
@@ -32,24 +32,24 @@ use crate::segment::torn_tail::{RecoveryBounds, UNSYNCED_BYTES_MAX, why_refused}
 pub(super) struct PartitionCheck {
     pub(super) directory: PathBuf,
     pub(super) tp: Option<TopicPartition>,
-    /// The log start: the saved one, or an estimate if that is lost.
+    /// The log start offset from the checkpoint, or an estimate if the checkpoint is lost.
     pub(super) start: Offset,
     pub(super) recovery_point: Offset,
     pub(super) first_dirty: Option<Offset>,
-    /// All records below this offset were readable.
+    /// The saved high watermark: all records below this offset were readable.
     pub(super) readable: Option<Offset>,
     pub(super) manifest: SmallFile<Vec<ManifestEntry>>,
     pub(super) epochs: SmallFile<LeaderEpochs>,
     pub(super) topic: SmallFile<TopicId>,
-    /// The segments that the next start keeps, in order, after it has finished an interrupted compaction.
+    /// The segments that the next startup keeps, in order, after it has finished an interrupted compaction.
     pub(super) segments: Vec<SegmentCheck>,
-    /// Whether the last segment ends with an incomplete write, which the next start cuts.
+    /// Whether the last segment ends with an incomplete write, which the next startup truncates.
     pub(super) is_torn: bool,
     /// Whether a compaction was interrupted.
     pub(super) is_compaction_interrupted: bool,
     /// Damaged segments of an interrupted compaction.
     pub(super) bad_swaps: Vec<PathBuf>,
-    /// Damaged state files and snapshots of producers.
+    /// Damaged producer state files (`.idempotency` and `.snapshot`).
     pub(super) damaged_producers: Vec<PathBuf>,
     pub(super) summary: Summary,
 }
@@ -64,15 +64,15 @@ pub(super) fn check_partition(
     checkpoints: &CheckpointFiles,
 ) -> Result<PartitionCheck, Error> {
     let tp = partition_of(directory);
-    // First what speaks of the others: beside a running node it may be older than they are, but not newer.
+    // Read these before the segments they describe, so that on a running node they are never newer than the segments.
     let manifest = read(io, &directory.join(manifest::FILE), manifest::parse)?;
     let epochs = read(io, &directory.join(leader_epochs::FILE), LeaderEpochs::parse)?;
     let topic = read(io, &directory.join("partition.metadata"), parse_topic_id)?;
     let saved = tp.as_ref().map(|tp| checkpoints.of(tp)).unwrap_or_default();
     let bases = log_files(io, directory)?;
     let is_in_first = |start: &Offset| bases.get(1).is_some_and(|(second, _)| start < second) || bases.len() == 1;
-    // If the log start is lost, the first leader epoch has it. But a trim removes segments, so it must be within the
-    // first segment.
+    // If the log start offset is lost, estimate it from the first leader epoch. A trim removes the segments before the
+    // log start, so the estimate is used only if it lies within the first segment.
     let estimated = epochs.value().and_then(|epochs| epochs.entries().first().map(|(_, start)| *start));
     let estimated = estimated.filter(|_| checkpoints.starts_are_lost()).filter(is_in_first);
     let entries = io.list(directory).map_err(Error::io("list", directory))?;
@@ -96,7 +96,7 @@ pub(super) fn check_partition(
         summary: Summary::default(),
     };
     if entries.iter().any(|entry| entry.name == truncate_files::FILE) {
-        // The files match again when the next start has finished it.
+        // The files are inconsistent until the next startup finishes the truncation.
         let reason = "a truncation was interrupted; the next start finishes it, and the log can be checked then";
         check.summary.find(Finding::note(Kind::TornTail, directory.join(truncate_files::FILE), 0, reason));
         return Ok(check);
@@ -132,7 +132,7 @@ impl PartitionCheck {
         self.manifest.value().map_or(&[], Vec::as_slice)
     }
 
-    /// All records below this offset were synced. A log that ends before it has lost records.
+    /// The offset up to which the log is known to have been synced. A log that ends before it has lost records.
     pub(super) fn synced(&self) -> Offset {
         self.known()
             .iter()
@@ -156,7 +156,7 @@ impl PartitionCheck {
         LeaderEpochs::of(all)
     }
 
-    /// The segment files that the next start uses.
+    /// The segment files that the next startup uses.
     fn list(&mut self, io: &dyn Io) -> Result<Vec<(Offset, PathBuf)>, Error> {
         let (files, refused) = with_good_swaps(io, &self.directory, log_files(io, &self.directory)?)?;
         for error in refused {
@@ -172,7 +172,7 @@ impl PartitionCheck {
         let synced = self.synced();
         let start = files.first().map_or(self.start, |(base, _)| self.start.max(*base));
         let has_epochs = self.epochs.value().is_some_and(|epochs| epochs.covers(start, may_have_gaps));
-        // The start reads lost leader epochs from all batches.
+        // If the leader epochs are lost, recovery reads all batches to rebuild them.
         let is_read = !has_epochs && self.known().iter().any(|known| known.end > start);
 
         let mut transactions = TransactionCheck::default();
@@ -217,8 +217,8 @@ impl PartitionCheck {
         Ok(())
     }
 
-    /// Checks that segments follow one another, that no synced record is missing, and the bytes after the last good
-    /// batches.
+    /// Checks that the segments are contiguous and that no synced record is missing, and classifies any bytes after
+    /// each segment's last valid batch.
     fn check_order(&mut self, io: &dyn Io) -> Result<(), Error> {
         let synced = self.synced();
         let first = self.segments.first().map(|first| first.base);
@@ -248,7 +248,7 @@ impl PartitionCheck {
         }
         found.into_iter().for_each(|finding| self.summary.find(finding));
         if let Some(seen) = self.segments.last().filter(|last| last.has_gaps) {
-            let reason = "offsets are missing in the last segment, which is not compacted before others follow it";
+            let reason = "offsets are missing in the last segment, although that segment is never compacted";
             self.summary.find(Finding::damage(Kind::Gap, &seen.path, 0, reason));
         }
         if let Some(end) = expected {
@@ -265,20 +265,20 @@ impl PartitionCheck {
         }
         if let Some(dirty) = self.first_dirty.filter(|dirty| *dirty > end) {
             let reason = format!(
-                "cleaner-offset-checkpoint says that it is compacted up to offset {dirty}, but it ends at {end}"
+                "cleaner-offset-checkpoint says that the log is compacted up to offset {dirty}, but it ends at {end}"
             );
             self.summary.find(Finding::damage(Kind::OffsetCheckpoint, &self.directory, 0, reason));
         }
         if let Some(readable) = self.readable.filter(|readable| *readable > end) {
             // If writes are not synced one by one, a crash of the machine can lose readable records.
             let reason = format!(
-                "replication-offset-checkpoint says that it was readable up to offset {readable}, but it ends at {end}"
+                "replication-offset-checkpoint says the log was readable up to offset {readable}, but it ends at {end}"
             );
             self.summary.find(Finding::note(Kind::OffsetCheckpoint, &self.directory, 0, reason));
         }
     }
 
-    /// Checks that the segments have what `segment-checkpoint` says.
+    /// Checks that the segments match their entries in `segment-checkpoint`.
     fn check_manifest(&mut self) {
         let path = self.directory.join(manifest::FILE);
         let mut found = Vec::new();
@@ -289,7 +289,7 @@ impl PartitionCheck {
                     Kind::SegmentCheckpoint,
                     &path,
                     0,
-                    "it is lost; the next start reads the log instead, and writes it again",
+                    "the file is missing; the next startup rebuilds it from the log",
                 ));
             }
             SmallFile::Damaged => {
@@ -297,7 +297,7 @@ impl PartitionCheck {
                     Kind::SegmentCheckpoint,
                     &path,
                     0,
-                    "it is damaged; the next start reads the log instead, and writes it again",
+                    "the file is damaged; the next startup rebuilds it from the log",
                 ));
             }
             SmallFile::Valid(known) => {
@@ -310,7 +310,7 @@ impl PartitionCheck {
                         found.push(Finding::damage(Kind::Segment, &seen.path, seen.valid.bytes, reason));
                     } else if is_reached && seen.matches_manifest == Some(false) {
                         let reason = format!(
-                            "it says that {} bytes of the segment that begins at offset {} end at offset {}, which is wrong",
+                            "an entry ({} bytes, base offset {}, end offset {}) does not match its segment",
                             known.bytes, known.base, known.end
                         );
                         found.push(Finding::damage(Kind::SegmentCheckpoint, &path, 0, reason));
@@ -330,7 +330,7 @@ impl PartitionCheck {
                     Kind::LeaderEpoch,
                     path,
                     0,
-                    "it is lost; the next start reads the log to write it again",
+                    "the file is missing; the next startup rebuilds it from the log",
                 ));
             }
             SmallFile::Absent => {}
@@ -338,7 +338,7 @@ impl PartitionCheck {
                 Kind::LeaderEpoch,
                 path,
                 0,
-                "it is damaged; the next start reads the log to write it again",
+                "the file is damaged; the next startup rebuilds it from the log",
             )),
             SmallFile::Valid(epochs) => {
                 let end = self
@@ -350,35 +350,37 @@ impl PartitionCheck {
                 let first = epochs.entries().first().copied();
                 if let (Some((epoch, begun)), Some(end)) = (beyond, end) {
                     let reason = format!(
-                        "it says that leader epoch {epoch} begins at offset {begun}, but the log ends at {end}; the next start forgets it"
+                        "leader epoch {epoch} begins at offset {begun}, but the log ends at {end}; the next startup \
+                         removes this epoch"
                     );
                     self.summary.find(Finding::note(Kind::LeaderEpoch, path.clone(), 0, reason));
                 }
                 let begins = self.segments.first().map_or(self.start, |first| first.base.max(self.start));
                 if let Some((_, begun)) = first.filter(|(_, begun)| *begun < begins && !self.segments.is_empty()) {
                     let reason = format!(
-                        "it begins at offset {begun}, but the log at {begins}: a trim was cut off, or one of both is wrong"
+                        "the first leader epoch starts at offset {begun}, but the log starts at {begins}: a trim was \
+                         interrupted, or one of the two offsets is wrong"
                     );
                     self.summary.find(Finding::note(Kind::LeaderEpoch, path, 0, reason));
                 }
             }
         }
         if self.epochs.value().is_none() && self.epochs_of_batches().is_none() {
-            let reason = "the leader epochs of its batches do not ascend: one of them is wrong";
+            let reason = "the batches' leader epochs are out of order, so one of them is wrong";
             self.summary.find(Finding::damage(Kind::LeaderEpoch, &self.directory, 0, reason));
         }
         for path in &self.damaged_producers {
-            let reason = "it is damaged; the next start reads the producers' state from the log";
+            let reason = "the file is damaged; the next startup rebuilds the producer state from the log";
             self.summary.find(Finding::note(Kind::Producers, path.clone(), 0, reason));
         }
         let path = self.directory.join("partition.metadata");
         match &self.topic {
             SmallFile::Absent if self.tp.is_some() && !self.segments.is_empty() => {
-                let reason = "it is lost, and the node does not open the partition without it";
+                let reason = "the file is missing, and the node cannot open the partition without it";
                 self.summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, reason));
             }
             SmallFile::Damaged => {
-                self.summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, "not a partition's metadata"))
+                self.summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, "no valid topic id found"))
             }
             SmallFile::Absent | SmallFile::Valid(_) => {}
         }
@@ -389,7 +391,8 @@ fn damage_in(seen: &SegmentCheck, reason: String) -> Finding {
     Finding::damage(Kind::Batch, &seen.path, seen.valid.bytes, reason)
 }
 
-/// The finding for damage at the end of the last segment: a torn tail if the next start cuts it.
+/// Classifies damage at the end of the last segment. It is reported as an incomplete write (a torn tail) if recovery
+/// would truncate it.
 fn last_damage(io: &dyn Io, seen: &SegmentCheck, damage: &Damage, synced: Offset) -> Result<Finding, Error> {
     if !seen.is_damage_read() {
         return Ok(damage_in(seen, damage.reason.clone()));
@@ -402,18 +405,17 @@ fn last_damage(io: &dyn Io, seen: &SegmentCheck, damage: &Damage, synced: Offset
     };
     let Some(refused) = why(Some(UNSYNCED_BYTES_MAX))? else {
         let reason = format!(
-            "{}: the end of a write that was cut off; the next start cuts {} bytes",
+            "{}: the last write is incomplete; the next startup truncates {} bytes",
             damage.reason, damage.bytes
         );
         return Ok(Finding::note(Kind::TornTail, &seen.path, seen.valid.bytes, reason));
     };
-    let cuts =
-        if why(None)?.is_none() { " (of a topic with durability=replicated the next start cuts it)" } else { "" };
+    let cuts = if why(None)?.is_none() { " (with durability=replicated, the next startup truncates it)" } else { "" };
     Ok(damage_in(seen, format!("{}; {refused}{cuts}", damage.reason)))
 }
 
 impl SegmentCheck {
-    /// Whether the next start can use the segment without reading it.
+    /// Whether recovery can open this segment at the next startup without scanning its batches.
     pub(super) fn needs_no_reading(&self) -> bool {
         self.matches_manifest == Some(true) && self.indexes_match && self.indexes == Indexes::Good
     }

@@ -1,5 +1,5 @@
-//! Carries out a repair plan step by step, with the data directory locked. Each step can be interrupted: a new plan
-//! then contains what is left to do.
+//! Applies a repair plan step by step, with the data directory locked. A repair can be interrupted at any step;
+//! planning again then yields the remaining steps.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,8 +40,8 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Checks everything and makes the plans. With `cut_all`, logs that the node would open in spite of damage are cut
-    /// as well.
+    /// Verifies the files and plans their repair. With `cut_all`, damaged logs are truncated even if the node could
+    /// open them.
     ///
     /// # Errors
     /// [`Error::Directory`] if a node uses the directory, if it is not a data directory, or if it has another format
@@ -51,7 +51,7 @@ impl Repair {
         let root = if is_root { path } else { root_of(path) }.to_owned();
         let refuse = |reason: &str| Error::Directory { path: root.clone(), reason: reason.to_owned() };
         if !is_data_directory(io.as_ref(), &root)? {
-            return Err(refuse("no node has made this its data directory, so there is nothing to repair it by"));
+            return Err(refuse("no node has used it as a data directory, so it cannot be repaired; check the path"));
         }
         check_format(io.as_ref(), &root)?;
         let lock = root.join(".lock");
@@ -68,7 +68,7 @@ impl Repair {
         let mut repair =
             Self { io, path: path.to_owned(), root, plans: Vec::new(), rewritten: BTreeMap::new(), _lock: lock };
         let journal = check_journal(repair.io.as_ref(), &repair.root)?;
-        // Until these are done, the files do not show what the logs have.
+        // Until the journal is replayed or repaired, the segment files do not show the full contents of the logs.
         let is_journal_first = journal.lacking_logs() > 0 || !journal.damage.is_empty();
         if !is_journal_first {
             repair.make_plans(cut_all)?;
@@ -83,13 +83,13 @@ impl Repair {
         let mut plan = RepairPlan { directory: self.root.join(journal::DIRECTORY), ..RepairPlan::default() };
         let is_damaged = !check.damage.is_empty();
         if is_damaged && !is_root {
-            plan.left.push("the journal is damaged: repair the whole data directory".to_owned());
+            plan.left.push("the journal is damaged: repair the whole data directory (tidegate log repair)".to_owned());
             return plan;
         }
         let entries =
             self.io.list(&plan.directory).unwrap_or_default().into_iter().filter(|entry| is_damaged && !entry.is_dir);
         let mut originals: Vec<_> = entries.map(|entry| plan.directory.join(entry.name)).collect();
-        // The checkpoint goes first: without it, the other files do not count.
+        // Move the checkpoint first, because the other journal files are ignored without it.
         originals.sort_unstable_by(|a, b| b.cmp(a));
         plan.actions.push(RepairAction::ReplayJournal);
         plan.actions.extend(originals.into_iter().map(|file| RepairAction::Move { file }));
@@ -120,7 +120,7 @@ impl Repair {
         let mut root = RepairPlan { directory: self.root.clone(), ..RepairPlan::default() };
         for name in &checkpoints.damaged {
             if !is_root {
-                root.left.push(format!("{name} is damaged: repair the whole data directory"));
+                root.left.push(format!("{name} is damaged: repair the whole data directory (tidegate log repair)"));
                 continue;
             }
             let says = match *name {
@@ -136,9 +136,9 @@ impl Repair {
             let findings = report.findings.into_iter().filter(|finding| !checkpoints.findings.contains(finding));
             root.left.extend(findings.map(|finding| {
                 let advice = if finding.kind == Kind::OffsetCheckpoint {
-                    "put the directory back if there is a backup"
+                    "restore the directory from a backup, if there is one"
                 } else {
-                    "take the file from a backup"
+                    "restore the file from a backup"
                 };
                 format!("{}: {}; {advice}", finding.path.display(), finding.reason)
             }));
@@ -149,15 +149,15 @@ impl Repair {
         Ok(())
     }
 
-    /// The plans of the partitions, after the journal's plan and before the data directory's plan. They have
-    /// to be carried out in this order. If the journal is damaged or has records that segments lack, its plan is the
-    /// only one; a new plan has the rest.
+    /// Returns the plans in the order in which they must be applied: first for the journal (write-ahead log), then for
+    /// the partitions, then for the data directory's top-level files. If the journal is damaged or has records that the
+    /// segments lack, only the journal's plan is returned; apply it and plan again to get the rest.
     pub fn plans(&self) -> &[RepairPlan] {
         &self.plans
     }
 
-    /// Carries out one of the [`Repair::plans`]. Returns the directory with the originals, if files were copied or
-    /// moved. `now` is the time, as a part of a file name.
+    /// Applies one of the [`Repair::plans`]. If original files were copied or moved, returns the directory that holds
+    /// them. `now` is the current time, formatted for use in that directory's name.
     ///
     /// # Errors
     /// [`Error::Io`]. Finished steps stay done, and a new plan contains the rest.
@@ -171,16 +171,16 @@ impl Repair {
         Ok(work.aside)
     }
 
-    /// Checks everything again.
+    /// Verifies the files again, to show which problems remain after the repair.
     ///
     /// # Errors
-    /// As [`verify_all`].
+    /// Same as [`verify_all`].
     pub fn check(&self) -> Result<Report, Error> {
         verify_all(self.io.as_ref(), &self.path, &mut |_| false)
     }
 }
 
-/// The log start after the repair, if it has to be saved.
+/// Returns the log start offset after the repair, or `None` if it is 0 and therefore needs no checkpoint entry.
 fn start_of(check: &PartitionCheck, plan: &RepairPlan) -> Option<Offset> {
     let raised = plan
         .actions
@@ -190,7 +190,7 @@ fn start_of(check: &PartitionCheck, plan: &RepairPlan) -> Option<Offset> {
     Some(raised.unwrap_or(check.start).max(first)).filter(|start| *start > Offset::ZERO)
 }
 
-/// A plan that is carried out.
+/// The state of a repair plan while it is being applied.
 struct RepairRun<'a> {
     repair: &'a Repair,
     plan: &'a RepairPlan,
@@ -235,7 +235,8 @@ impl RepairRun<'_> {
         }
     }
 
-    /// The directory for originals. No partition has such a name, and a start does not remove it.
+    /// Returns the directory in which the repair saves original files. Its name cannot be mistaken for a partition's,
+    /// and startup does not remove it.
     fn aside(&mut self) -> Result<PathBuf, Error> {
         if let Some(aside) = &self.aside {
             return Ok(aside.clone());
@@ -247,7 +248,7 @@ impl RepairRun<'_> {
         let named = |count: u32| {
             let count = if count == 1 { String::new() } else { format!(".{count}") };
             let suffix = format!(".repair-{}{count}", self.now);
-            // A long topic name is shortened so that the name fits. Its characters have one byte each.
+            // Shorten a long topic name to fit the file name limit. Topic names are ASCII, so slicing is safe.
             format!("{}{suffix}", &name[..name.len().min(255_usize.saturating_sub(suffix.len()))])
         };
         let name = (1..).map(named).find(|name| !taken.contains(name)).unwrap_or_default();
@@ -258,7 +259,7 @@ impl RepairRun<'_> {
         Ok(aside)
     }
 
-    /// Copies a file to the directory for originals. The copy gets its name when it is complete and synced.
+    /// Saves a copy of an original file. The copy gets its final name only when it is complete and synced.
     fn copy(&mut self, file: &Path) -> Result<(), Error> {
         const CHUNK_BYTES: u64 = 1 << 20;
         let aside = self.aside()?;
@@ -296,7 +297,8 @@ impl RepairRun<'_> {
         Ok(())
     }
 
-    /// Writes indexes, and then the manifest.
+    /// Rebuilds the index files that the repair plan lists, and then writes `segment-checkpoint`, the list of the log's
+    /// synced segments.
     fn index(&self) -> Result<(), Error> {
         let made =
             self.plan.indexes.iter().map(|remade| make_indexes(self.io(), remade)).collect::<Result<Vec<_>, _>>()?;
@@ -305,8 +307,8 @@ impl RepairRun<'_> {
         manifest::write(self.io(), &self.plan.directory, &all)
     }
 
-    /// Sets the partition's entry in a checkpoint of the data directory. A damaged checkpoint is written later, from
-    /// all logs.
+    /// Sets the partition's entry in an offset checkpoint. A damaged checkpoint is skipped, because it is rebuilt later
+    /// from all logs.
     fn note(&self, name: &str, offset: Offset) -> Result<(), Error> {
         let path = self.repair.root.join(name);
         let Some(tp) = partition_of(&self.plan.directory) else { return Ok(()) };
@@ -328,7 +330,7 @@ impl RepairRun<'_> {
     }
 }
 
-/// Reads a segment up to its last good batch, and writes its indexes.
+/// Reads a segment up to its last valid batch, and writes its indexes.
 fn make_indexes(io: &dyn Io, remade: &RebuiltIndex) -> Result<ManifestEntry, Error> {
     let path = &remade.path;
     let file = io.open(path).map_err(Error::io("open", path))?;
@@ -336,7 +338,7 @@ fn make_indexes(io: &dyn Io, remade: &RebuiltIndex) -> Result<ManifestEntry, Err
     let mut end = remade.base;
     scan(file.as_ref(), 0, &mut |position, batch| {
         if position >= remade.bytes {
-            return Err("what follows is not manifest for".to_owned());
+            return Err("reached the end of the verified part".to_owned());
         }
         segment.note(&batch.header);
         end = batch.header.last_offset().next();
@@ -345,7 +347,7 @@ fn make_indexes(io: &dyn Io, remade: &RebuiltIndex) -> Result<ManifestEntry, Err
     .map_err(Error::io("read", path))?;
     if (segment.bytes(), end) != (remade.bytes, remade.end) {
         let reason = format!(
-            "it ended at byte {} and offset {} when it was looked at, and now does not",
+            "the segment no longer ends at byte {} and offset {}, as it did when the repair was planned",
             remade.bytes, remade.end
         );
         return Err(Error::Corrupt { path: path.clone(), position: segment.bytes(), reason });

@@ -1,18 +1,18 @@
-//! Plans the repair of a damaged partition from the result of a check. Nothing is deleted: originals are copied or
-//! moved to another directory first.
+//! Plans the repair of a damaged partition from its verification result. A repair deletes nothing: the original files
+//! are first copied or moved to a separate directory.
 //!
 //! ```text
 //!   0..99      100..199       200..299     300..      segments
 //!   ─────────  ────×────────  ───────────  ─────      × the first damaged batch
 //!   stays      copied,        moved        moved      then the checkpoints are lowered to the new end of the log
-//!              then cut at ×
+//!              then truncated at ×
 //! ```
 //!
-//! If the node opens the log without reading the damaged segment, nothing is cut unless the operator asks for it:
-//! readers can continue after the damage.
+//! If the node can open the log without reading the damaged segment, the log is truncated only at the operator's
+//! request, because readers can continue after the damage.
 //!
-//! The repair can be interrupted after any action. Nothing is cut before all originals are safe. Until the checkpoints
-//! are lowered, the node refuses the log, or a new plan contains the rest.
+//! The repair can be interrupted after any action. Nothing is truncated before all originals are saved. Until the
+//! checkpoints are lowered, either the node rejects the log or planning again yields the remaining actions.
 
 use std::path::{Path, PathBuf};
 
@@ -27,49 +27,40 @@ use crate::files::segment_files::file_name;
 use crate::segment::manifest::{self, ManifestEntry};
 use crate::transactions::OpenTransaction;
 
-/// An action of a repair.
+/// One step in the repair of a damaged partition or data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RepairAction {
-    /// Write the journal's records into the segments that lack them, as a start does.
+    /// Write records from the journal (write-ahead log) into the segments that lack them, as recovery does.
     ReplayJournal,
-    /// Remove all records from the journal, so that no start writes them over a repaired log.
+    /// Remove all records from the journal (write-ahead log), so that a later replay cannot write them over a repaired
+    /// log.
     EmptyJournal,
-    /// Copy a file to the directory for originals.
-    Copy {
-        /// The file.
-        file: PathBuf,
-    },
-    /// Move a file and its indexes to the directory for originals.
-    Move {
-        /// The file.
-        file: PathBuf,
-    },
-    /// Finish or undo an interrupted compaction, as a start does.
+    /// Copy a file to the directory in which the repair saves original files.
+    Copy { file: PathBuf },
+    /// Move a file and its indexes to the directory in which the repair saves original files.
+    Move { file: PathBuf },
+    /// Finish or undo an interrupted compaction, as recovery does.
     Settle,
-    /// Cut a file that was copied before.
+    /// Truncate a damaged file, after an earlier action has saved a copy of it.
     Cut {
-        /// The file.
         file: PathBuf,
-        /// The number of bytes that stay.
+        /// The file's new length.
         bytes: u64,
     },
     /// Create an empty segment.
     Begin {
-        /// Its first offset.
+        /// The new segment's base offset.
         base: Offset,
     },
-    /// Write indexes from the log, and `segment-checkpoint`.
+    /// Rebuild indexes and `segment-checkpoint` from the log.
     Index {
-        /// The first offsets of the segments that get indexes.
+        /// The base offsets of the segments whose indexes are rebuilt.
         segments: Vec<Offset>,
     },
     /// Write `leader-epoch-checkpoint` from the batches.
     Epochs,
-    /// Save a new log start.
-    RaiseStart {
-        /// The log start.
-        to: Offset,
-    },
+    /// Raise the log start offset in its checkpoint file.
+    RaiseStart { to: Offset },
     /// Save how far the log is compacted.
     Compacted {
         /// The first offset that is not compacted.
@@ -85,15 +76,12 @@ pub enum RepairAction {
         /// The new high watermark.
         to: Offset,
     },
-    /// Write a checkpoint of the data directory from the logs.
-    Rewrite {
-        /// The file.
-        file: PathBuf,
-    },
+    /// Rebuild one of the data directory's offset checkpoints from the logs.
+    Rewrite { file: PathBuf },
 }
 
 impl RepairAction {
-    /// The name in output.
+    /// The name shown in command output.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::ReplayJournal => "replay-journal",
@@ -124,24 +112,24 @@ impl RepairAction {
     /// A description for the operator.
     pub fn sentence(&self) -> String {
         match self {
-            Self::ReplayJournal => "write what can be read of the journal into the segments that lack it".to_owned(),
+            Self::ReplayJournal => "write the journal's readable records to the segments that lack them".to_owned(),
             Self::EmptyJournal => "empty the journal".to_owned(),
             Self::Copy { file } => format!("copy {} aside", file.display()),
             Self::Move { file } => format!("move {} aside", file.display()),
-            Self::Settle => "complete or undo the compaction that was cut off".to_owned(),
-            Self::Cut { file, bytes } => format!("cut {} at byte {bytes}", file.display()),
-            Self::Begin { base } => format!("begin an empty segment at offset {base}"),
+            Self::Settle => "complete or undo the interrupted compaction".to_owned(),
+            Self::Cut { file, bytes } => format!("truncate {} at byte {bytes}", file.display()),
+            Self::Begin { base } => format!("create an empty segment at offset {base}"),
             Self::Index { segments } if segments.is_empty() => format!("write {} again", manifest::FILE),
             Self::Index { segments } => {
                 let bases = segments.iter().map(|base| base.to_string()).collect::<Vec<_>>().join(", ");
-                format!("write the indexes of the segments at {bases} again, and {}", manifest::FILE)
+                format!("rebuild the indexes of the segments at {bases}, and {}", manifest::FILE)
             }
-            Self::Epochs => format!("write {} again from the batches", leader_epochs::FILE),
-            Self::RaiseStart { to } => format!("note that the log begins at offset {to}"),
-            Self::Compacted { to } => format!("note that it is compacted, up to offset {to}"),
-            Self::LowerSynced { to } => format!("note that it is synced up to offset {to} only"),
-            Self::LowerReadable { to } => format!("note that it is readable up to offset {to} only"),
-            Self::Rewrite { file } => format!("set {} aside and write it again from the logs", file.display()),
+            Self::Epochs => format!("rebuild {} from the batches", leader_epochs::FILE),
+            Self::RaiseStart { to } => format!("set the log start offset to {to}"),
+            Self::Compacted { to } => format!("mark the log as compacted up to offset {to}"),
+            Self::LowerSynced { to } => format!("lower the recovery point to offset {to}"),
+            Self::LowerReadable { to } => format!("lower the high watermark to offset {to}"),
+            Self::Rewrite { file } => format!("set {} aside and rebuild it from the logs", file.display()),
         }
     }
 }
@@ -149,9 +137,9 @@ impl RepairAction {
 /// Records that are no longer in the log after a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataLoss {
-    /// The first offset.
+    /// The offset of the first lost record.
     pub first: Offset,
-    /// The last offset, if it is known.
+    /// The offset of the last lost record, if it is known.
     pub last: Option<Offset>,
 }
 
@@ -162,21 +150,21 @@ impl DataLoss {
     }
 }
 
-/// The plan for one partition, or for the data directory itself.
+/// The steps and consequences of repairing one partition, or the data directory's top-level files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RepairPlan {
-    /// The directory.
     pub directory: PathBuf,
     /// The actions, in order.
     pub actions: Vec<RepairAction>,
-    /// Records that the log loses.
+    /// The range of records that the log will no longer have after the repair.
     pub lost: Option<DataLoss>,
-    /// Transactions that have records before the lost ones, and no marker there. The node aborts those that have
-    /// ended, even if other partitions have committed them.
+    /// Transactions that have records but no commit or abort marker in the part of the log that the repair keeps. If
+    /// such a transaction has already ended, the node aborts it in this partition, even if it was committed in other
+    /// partitions.
     pub unfinished: Vec<OpenTransaction>,
-    /// Bytes that are removed from the log.
+    /// The number of bytes that the repair removes from the log and saves in a separate directory.
     pub aside_bytes: u64,
-    /// Damage that stays, and why.
+    /// Descriptions of the damage that the repair does not fix, with the reasons.
     pub left: Vec<String>,
     pub(super) indexes: Vec<RebuiltIndex>,
     pub(super) manifest: Vec<ManifestEntry>,
@@ -185,7 +173,7 @@ pub struct RepairPlan {
     pub(super) end: Option<Offset>,
 }
 
-/// A segment that gets new indexes.
+/// A segment whose index files the repair rebuilds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RebuiltIndex {
     pub(super) base: Offset,
@@ -194,11 +182,11 @@ pub(super) struct RebuiltIndex {
     pub(super) end: Offset,
 }
 
-/// What happens to each segment.
+/// A log's segments, classified by what the repair does with them.
 #[derive(Debug, Default)]
 struct Parts<'a> {
     kept: Vec<&'a SegmentCheck>,
-    /// The last segment that stays, if it is cut.
+    /// The last segment that the repair keeps, if the repair truncates it because of damage.
     cut: Option<&'a SegmentCheck>,
     duplicates: Vec<&'a SegmentCheck>,
     /// Segments after the new end of the log.
@@ -206,7 +194,8 @@ struct Parts<'a> {
     end: Option<Offset>,
 }
 
-/// Plans the repair of a partition. With `cut_all`, the log is cut at the first damage even if the node would open it.
+/// Plans the repair of a partition. With `cut_all`, the log is truncated at the first damage even if the node would
+/// open it.
 pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     let mut plan = RepairPlan { directory: check.directory.clone(), ..RepairPlan::default() };
     let all = || check.summary.findings.iter().chain(&check.summary.notes);
@@ -246,8 +235,9 @@ pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
         SmallFile::Valid(_) => {}
         SmallFile::Absent if check.tp.is_none() || check.segments.is_empty() => {}
         SmallFile::Absent | SmallFile::Damaged => plan.left.push(
-            "partition.metadata cannot be made again here: it has the topic's id, which is in the cluster's metadata; take the file from a backup, \
-             or copy that of another partition of the same topic"
+            "partition.metadata cannot be rebuilt from the log, because it holds the topic id from the cluster's \
+             metadata; restore the file from a backup, \
+             or copy it from another partition of the same topic"
                 .to_owned(),
         ),
     }
@@ -258,7 +248,8 @@ pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     plan
 }
 
-/// Finds the segments that stay: those that follow one another, from the first one on.
+/// Decides which segments the repair keeps, truncates or moves away. A segment is not kept if it overlaps an earlier
+/// segment, or comes after missing offsets or after the segment that is truncated.
 fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -> Parts<'a> {
     let mut parts = Parts::default();
     let mut is_broken = false;
@@ -286,7 +277,8 @@ fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -
         }
         parts.end = check.segments.get(place + 1).map(|next| next.base);
         left.push(format!(
-            "{}, byte {}: the node opens the log in spite of the damage, so nothing is cut: readers get an error there and can continue after it; --truncate cuts the log there",
+            "{}, byte {}: the node opens the log in spite of the damage, so nothing is truncated: readers get an \
+             error there and can continue after it; use --truncate to remove everything from that position on",
             seen.path.display(),
             seen.valid.bytes
         ));
@@ -294,8 +286,8 @@ fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -
     parts
 }
 
-/// The first offset of a new empty segment, if one is needed: because no segment stays, or because the last one was
-/// compacted. The active segment never is.
+/// Returns the base offset of a new, empty segment if one is needed: either no segment is kept, or the last kept
+/// segment is compacted and therefore cannot be the active segment.
 fn begin<'a>(check: &'a PartitionCheck, parts: &mut Parts<'a>) -> Option<Offset> {
     let ends_early = parts.end.is_some_and(|end| end < check.start);
     let is_empty = check.segments.is_empty() && check.synced() > Offset::ZERO;
@@ -365,7 +357,7 @@ fn plan_epochs(check: &PartitionCheck, parts: &Parts<'_>, plan: &mut RepairPlan)
     let is_lost = check.epochs.value().is_none() && check.summary.notes.iter().any(is_wrong);
     let is_made_again = !parts.kept.is_empty() && (is_lost || check.summary.findings.iter().any(is_wrong));
     let is_noted = |written: &LeaderEpochs| match &check.epochs {
-        // An epoch is saved before its leader writes. If it is missing, the batch is wrong.
+        // A leader saves its epoch before it writes, so a batch whose epoch is not in the checkpoint is damaged.
         SmallFile::Valid(noted) => {
             written.entries().iter().all(|(epoch, _)| noted.entries().iter().any(|(noted, _)| noted == epoch))
         }
@@ -374,7 +366,7 @@ fn plan_epochs(check: &PartitionCheck, parts: &Parts<'_>, plan: &mut RepairPlan)
     let known = if is_made_again { check.epochs_of_batches().filter(is_noted) } else { check.epochs.value().cloned() };
     if is_made_again && known.is_none() {
         plan.left.push(format!(
-            "{} and the batches do not agree, and a batch is wrong; its records are whole, so it stays",
+            "a batch has a wrong leader epoch that contradicts {}; its records are intact, so the batch is kept",
             leader_epochs::FILE
         ));
     }

@@ -17,7 +17,7 @@ use crate::segment::manifest::ManifestEntry;
 use crate::segment::time_index::{TimeEntry, TimeIndex};
 use crate::transactions::OpenTransaction;
 
-/// What is known of a segment before it is read.
+/// The facts from checkpoints and neighbouring segments against which a segment is verified.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SegmentExpectation<'a> {
     pub(super) base: Offset,
@@ -27,14 +27,15 @@ pub(super) struct SegmentExpectation<'a> {
     pub(super) known: Option<&'a ManifestEntry>,
     /// Whether offsets may be missing, because the log was compacted.
     pub(super) may_have_gaps: bool,
-    /// All records below this offset were synced. Only they can be compacted.
+    /// All records below this offset were synced. Only synced records can have been compacted.
     pub(super) synced: Offset,
-    /// Whether the file has the final name of a segment. Only then the indexes next to it are its own.
+    /// Whether the index files with this base offset belong to this segment. False for a compacted segment that does
+    /// not have its final `.log` name yet, because the index files still describe the segment that it replaces.
     pub(super) has_indexes: bool,
-    /// The log start.
+    /// The log start offset of the segment's partition.
     pub(super) start: Offset,
     pub(super) epochs: Option<&'a LeaderEpochs>,
-    /// Whether a start reads all of the segment, whatever the manifest says.
+    /// Whether recovery would scan the whole segment, even if `segment-checkpoint` lists it as synced.
     pub(super) is_read: bool,
 }
 
@@ -44,42 +45,42 @@ pub(super) struct SegmentCheck {
     pub(super) base: Offset,
     pub(super) path: PathBuf,
     pub(super) length: u64,
-    /// The segment up to the end of its last good batch.
+    /// The valid part of the segment, up to the first damage.
     pub(super) valid: ValidPart,
-    /// The damage after that batch.
+    /// The damage that follows the valid part.
     pub(super) damage: Option<Damage>,
-    /// The offset after good batches that follow the damage.
+    /// The end offset of the valid batches that follow the damage, if there are any.
     pub(super) valid_after_damage: Option<Offset>,
     /// A position where offsets are missing although the log was not compacted.
     pub(super) gap: Option<OffsetGap>,
     /// Whether offsets are missing, for any reason.
     pub(super) has_gaps: bool,
     pub(super) indexes: Indexes,
-    /// Whether the manifest entry is right; `None` if there is none.
+    /// Whether the segment matches its entry in `segment-checkpoint`; `None` if it has no entry.
     pub(super) matches_manifest: Option<bool>,
-    /// Whether the indexes have the checksums in the manifest.
+    /// Whether the index files match the checksums stored in `segment-checkpoint`.
     pub(super) indexes_match: bool,
-    /// The number of bytes that a start uses without reading them.
+    /// The number of leading bytes that recovery does not scan, because `segment-checkpoint` lists them as synced.
     pub(super) unread_bytes: u64,
-    /// The leader epochs in the batches, each with its first offset; `None` if they do not ascend, or if there are too
-    /// many.
+    /// The leader epochs in the batches, each with its first offset; `None` if they do not ascend, or if there are more
+    /// than `EPOCHS_MAX`.
     pub(super) epochs: Option<Vec<(LeaderEpoch, Offset)>>,
-    /// The transactions that are open after the last good batch.
+    /// The transactions that are open after the last valid batch.
     pub(super) open: Vec<OpenTransaction>,
     pub(super) findings: Vec<Finding>,
 }
 
-/// A segment up to the end of a good batch.
+/// The leading part of a segment that consists of valid batches.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ValidPart {
     pub(super) bytes: u64,
-    /// The offset after that batch.
+    /// The offset after the last valid batch.
     pub(super) end: Offset,
     pub(super) batches: u64,
     /// The number of records, without those below the log start.
     pub(super) records: u64,
     pub(super) max_timestamp: i64,
-    /// The largest timestamp that the time index may have, and the first batch with it.
+    /// The largest timestamp so far and the first batch that has it. Time index entries are compared with this value.
     pub(super) latest: Option<TimeEntry>,
 }
 
@@ -89,20 +90,20 @@ pub(super) enum Indexes {
     /// Neither file exists.
     Absent,
     Good,
-    /// A file is missing or wrong.
+    /// At least one of the two index files is missing or does not match the segment.
     Bad,
 }
 
-/// A batch that begins after the offset where the previous one ends.
+/// An offset gap: a batch that starts later than the previous batch ends.
 #[derive(Debug, Clone)]
 pub(super) struct OffsetGap {
-    /// The segment up to this batch.
+    /// The part of the segment before the gap.
     pub(super) before: ValidPart,
     pub(super) reason: String,
 }
 
 impl SegmentCheck {
-    /// Whether a start reads the damaged part.
+    /// Whether recovery would scan the damaged part of the segment, and therefore notice the damage.
     pub(super) fn is_damage_read(&self) -> bool {
         self.damage.is_some() && self.valid.bytes >= self.unread_bytes
     }
@@ -110,7 +111,7 @@ impl SegmentCheck {
 
 /// At most this many findings about one segment are listed.
 const FINDINGS_MAX: usize = 20;
-/// More leader epochs are taken for damage.
+/// A segment with more leader epochs than this is treated as damaged.
 const EPOCHS_MAX: usize = 65_536;
 
 /// Reads a segment and checks it.
@@ -128,8 +129,8 @@ pub(super) fn check_segment(
     let mut segment = SegmentScan::new(io, expected)?;
     let mut visit = |position, batch: &StoredBatch| segment.batch(position, batch).map(|()| transactions.note(batch));
     let damage = match scan(file.as_ref(), 0, &mut visit) {
-        // A failing disk is damage, not an error of the check.
-        Err(error) => Some(format!("it cannot be read: {error}")),
+        // Report a read error as damage instead of failing the check.
+        Err(error) => Some(format!("the file cannot be read: {error}")),
         Ok(damage) => damage,
     };
     let stop = segment.find_damage(damage);
@@ -146,8 +147,7 @@ pub(super) fn check_segment(
 struct SegmentScan<'a> {
     expected: SegmentExpectation<'a>,
     valid: ValidPart,
-    /// The segment before the first batch that begins too late, and the reason; and the same for the last batch, if it
-    /// begins too late.
+    /// The first offset gap found in the segment.
     first_jump: Option<OffsetGap>,
     last_jump: Option<OffsetGap>,
     index: Entries<IndexEntry>,
@@ -155,7 +155,7 @@ struct SegmentScan<'a> {
     indexes_match: bool,
     is_manifest_end_seen: bool,
     epochs: Option<Vec<(LeaderEpoch, Offset)>>,
-    /// Whether a wrong leader epoch was reported.
+    /// Whether a wrong leader epoch has already been reported for this segment.
     epoch_reported: bool,
     findings: Vec<Finding>,
 }
@@ -198,7 +198,7 @@ impl<'a> SegmentScan<'a> {
         Ok(segment)
     }
 
-    /// Checks the next batch. An error ends the valid part of the segment.
+    /// Verifies the segment's next batch. After an error, this batch and everything after it count as damaged.
     fn batch(&mut self, position: u64, batch: &StoredBatch) -> Result<(), String> {
         let header = &batch.header;
         let first = header.first_offset();
@@ -206,14 +206,13 @@ impl<'a> SegmentScan<'a> {
         let before = self.valid;
         let jump = self.last_jump.take();
         if let Err(reason) = check_next(header, before.end, false) {
-            // Only sealed segments are compacted. The last one can be compacted if later ones are lost.
+            // Only sealed segments are compacted, but the last segment may be a sealed one if later segments are lost.
             let may_jump = match self.expected.next {
                 Some(next) => last < next,
                 None => self.expected.may_have_gaps && last < self.expected.synced,
             };
             if first <= before.end {
-                // No CRC covers offsets. If the previous batch began too late, the offset of that batch is the wrong
-                // one.
+                // No CRC covers offsets. If the previous batch followed a gap, then that batch has the wrong offset.
                 let Some(jump) = jump else { return Err(reason) };
                 self.valid = jump.before;
                 return Err(jump.reason);
@@ -272,7 +271,7 @@ impl<'a> SegmentScan<'a> {
             if noted.map(LeaderEpoch::get) != Some(epoch) {
                 let noted = noted.map_or_else(|| "nothing".to_owned(), |noted| noted.to_string());
                 let reason = format!(
-                    "the batch is of leader epoch {epoch}, but leader-epoch-checkpoint says {noted} of offset {offset}"
+                    "the batch has leader epoch {epoch}, but leader-epoch-checkpoint has {noted} for offset {offset}"
                 );
                 self.find(Kind::LeaderEpoch, path, position, reason);
                 self.epoch_reported = true;
@@ -291,7 +290,7 @@ impl<'a> SegmentScan<'a> {
                     "the batch ends with another offset"
                 };
                 self.index.deny(format!(
-                    "it says of offset {} that its batch begins at byte {}, where {what}",
+                    "the index entry for offset {} points to byte {}, where {what}",
                     self.absolute(entry.relative),
                     entry.position
                 ));
@@ -304,7 +303,7 @@ impl<'a> SegmentScan<'a> {
                 let time = entry.timestamp;
                 let offset = self.absolute(entry.relative);
                 self.times.deny(format!(
-                    "it says that {time} is the largest timestamp up to offset {offset} and first there, which is wrong"
+                    "the time index entry (timestamp {time}, offset {offset}) does not match the segment"
                 ));
                 break;
             }
@@ -316,7 +315,8 @@ impl<'a> SegmentScan<'a> {
         self.expected.base.get() + u64::from(relative)
     }
 
-    /// Notes whether the manifest entry ends after the batches so far.
+    /// Checks the segment's entry in `segment-checkpoint` against the batches. The entry describes only the synced part
+    /// of the segment, so the check runs when the scan reaches the end of that part.
     fn compare_manifest(&mut self) {
         let at = |known: &ManifestEntry| {
             known.bytes == self.valid.bytes
@@ -332,7 +332,7 @@ impl<'a> SegmentScan<'a> {
         }
     }
 
-    /// The reason why the valid part ends: `damage`, or a batch that begins too late.
+    /// Returns the reason why the segment's valid part ends: either `damage` or an offset gap.
     fn find_damage(&mut self, damage: Option<String>) -> Option<String> {
         let fits = self.expected.next.is_none_or(|next| self.valid.end == next);
         let is_damage = !self.expected.may_have_gaps && (damage.is_some() || !fits);
@@ -355,7 +355,7 @@ impl<'a> SegmentScan<'a> {
             {
                 u64::MAX
             }
-            // A start reads the first header of the last segment, and all of it if an index is lost.
+            // Recovery reads the last segment's first header, or the whole segment if an index is lost.
             None if self.indexes_match && known.bytes <= length && has_head => known.bytes,
             _ => 0,
         });
@@ -380,7 +380,7 @@ impl<'a> SegmentScan<'a> {
         }
     }
 
-    /// Adds findings about the indexes. After damage, their entries cannot be checked.
+    /// Reports problems in the segment's index files. Entries that point past damage in the segment cannot be checked.
     fn index_findings(&mut self, is_whole: bool) -> Indexes {
         if !self.expected.has_indexes {
             return Indexes::Good;
@@ -388,10 +388,10 @@ impl<'a> SegmentScan<'a> {
         let end = self.valid.end;
         let bytes = self.valid.bytes;
         if is_whole && self.index.next().is_some() {
-            self.index.deny(format!("it has a position after the segment's {bytes} bytes"));
+            self.index.deny(format!("an index entry points beyond the segment's {bytes} bytes"));
         }
         if is_whole && self.times.next().is_some() {
-            self.times.deny(format!("it has an offset after the segment's end at {end}"));
+            self.times.deny(format!("an index entry has an offset beyond the segment's end at {end}"));
         }
         // The last segment has indexes only if its manifest entry says so.
         let is_wanted = self.expected.next.is_some() || self.expected.known.is_some_and(ManifestEntry::has_indexes);
@@ -415,7 +415,7 @@ impl<'a> SegmentScan<'a> {
         }
         if !is_reported && sums.is_some() {
             state = Indexes::Bad;
-            let reason = "their checksums are not those in segment-checkpoint";
+            let reason = "the index checksums do not match segment-checkpoint";
             self.findings.push(Finding::note(
                 Kind::Index,
                 self.expected.path.with_extension("index"),
@@ -428,7 +428,7 @@ impl<'a> SegmentScan<'a> {
 }
 
 fn again(reason: &str) -> String {
-    format!("{reason}; it is made again from the log")
+    format!("{reason}; it will be rebuilt from the log")
 }
 
 /// Whether there is the header of a batch at this position.
@@ -442,7 +442,8 @@ fn header_at(file: &dyn File, at: u64) -> Option<BatchHeader> {
     BatchHeader::parse(&head).ok()
 }
 
-/// Skips one damaged batch, if its length is known, and reads the following good ones. Returns the offset after them.
+/// Looks for valid batches after the damaged batch at `position`, and returns their end offset. This works only if the
+/// damaged batch's length is readable.
 fn valid_end_after(file: &dyn File, position: u64, length: u64, end: Offset) -> Option<Offset> {
     let mut at = position;
     let mut known = None;

@@ -1,4 +1,4 @@
-//! The segment files of a partition, as the next start would find them.
+//! Lists a partition's segment files as recovery would leave them.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,9 @@ use crate::files::segment_files::{file_name, parse_file_name};
 use crate::io::Io;
 use crate::log::without_trimmed;
 
-/// The segment files of a partition and their base offsets, in order, as the next start would have them: without
-/// trimmed segments, and with those of an interrupted compaction.
+/// Lists a partition's segment files and base offsets in order, as startup recovery would leave them. Segments that lie
+/// entirely below the log start offset are omitted, except for the log's last segment. If an interrupted compaction
+/// left a fully written segment (`.log.swap`), it is listed instead of the segments that it replaces.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Corrupt`] if the checkpoint of log starts is damaged.
@@ -34,7 +35,8 @@ pub(super) fn log_files(io: &dyn Io, directory: &Path) -> Result<Vec<(Offset, Pa
     Ok(bases.into_iter().map(|base| (base, directory.join(file_name(base, "log")))).collect())
 }
 
-/// The log start in the checkpoint of the data directory; 0 if there is none, as for a copy of one partition.
+/// Reads the log start offset from the data directory's checkpoint. Returns 0 if there is no entry, as when a
+/// partition's directory was copied on its own.
 fn log_start(io: &dyn Io, directory: &Path) -> Result<Offset, Error> {
     let (Some(tp), Some(root)) = (partition_of(directory), directory.parent()) else { return Ok(Offset::ZERO) };
     Ok(read_offsets(io, &root.join(LOG_START))?.get(&tp).copied().unwrap_or(Offset::ZERO))

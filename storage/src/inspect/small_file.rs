@@ -1,4 +1,4 @@
-//! Reads small files that may be missing or damaged.
+//! Reads checkpoints and other small files for verification, and reports each as valid, missing or damaged.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use crate::Error;
 use crate::error::is_short_of_handles;
 use crate::io::{Io, read_small};
 
-/// The contents of a small file.
+/// The result of reading a checkpoint or similar file: its parsed contents, or that it is missing or damaged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SmallFile<T> {
     Absent,
@@ -24,7 +24,7 @@ impl<T> SmallFile<T> {
     }
 }
 
-/// Reads a small file. An unreadable or far too large file counts as damaged.
+/// Reads and parses a checkpoint or similar file. A file that is unreadable or larger than 64 MiB counts as damaged.
 pub(super) fn read<T>(io: &dyn Io, path: &Path, parse: impl Fn(&[u8]) -> Option<T>) -> Result<SmallFile<T>, Error> {
     match read_small(io, path) {
         Ok(None) => Ok(SmallFile::Absent),

@@ -1,15 +1,16 @@
-//! The sync of a whole file system.
+//! Syncs a whole file system with one system call, where that is reliable.
 
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// The numbers of ext4, XFS, Btrfs and tmpfs in statfs(2). Others, such as FUSE, may ignore the sync.
+/// The statfs(2) magic numbers of ext4, XFS, Btrfs and tmpfs, on which syncfs(2) is trusted to sync all files. Other
+/// file systems, such as FUSE, may ignore that call.
 const KNOWN: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994];
 /// The first version of Linux in which syncfs(2) reports failed writes.
 const LINUX_MIN: [u32; 2] = [5, 8];
 
-/// A whole file system.
+/// A handle for syncing a whole file system.
 pub trait FileSystem {
     /// Makes all files and directories durable. Fails if any write has failed since [`super::Io::file_system`]
     /// returned.
@@ -35,7 +36,7 @@ impl RealFileSystem {
 impl FileSystem for RealFileSystem {
     fn sync(&self) -> io::Result<()> {
         rustix::fs::syncfs(&self.directory)?;
-        // Without a journal, ext4 flushes the disk's cache before its last writes have ended.
+        // Sync once more: ext4 without its journal flushes the disk's cache before its last writes have completed.
         self.directory.sync_all()
     }
 }

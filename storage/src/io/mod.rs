@@ -24,16 +24,17 @@ pub use file_system::FileSystem;
 use file_system::RealFileSystem;
 use removed::Handle;
 
-/// A file system.
+/// The file system operations that the storage layer uses. Tests substitute a simulated disk that injects faults.
 pub trait Io: Send + Sync + Debug {
-    /// Creates a directory and its parents. An existing directory is no error. Its entry is durable after a sync of its
-    /// parent.
+    /// Creates a directory and its parents; succeeds if it already exists. The new directory is durable only after its
+    /// parent has been synced.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// The entries of a directory, in no particular order.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
     /// Makes a directory's entries durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// The file system that holds `path`. Fails with [`io::ErrorKind::Unsupported`] if its sync is not reliable.
+    /// Returns a handle for syncing the whole file system that holds `path`. Fails with [`io::ErrorKind::Unsupported`]
+    /// if such a sync is not reliable there.
     fn file_system(&self, path: &Path) -> io::Result<Box<dyn FileSystem>>;
     /// Creates a file for reading and writing. Fails if it exists.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
@@ -47,29 +48,27 @@ pub trait Io: Send + Sync + Debug {
     fn mode(&self, path: &Path) -> io::Result<u32>;
     /// Renames a file within one file system. An existing file with the new name is replaced.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory with its content.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// The space on the disk that holds `path`.
+    /// Returns the free and total space of the disk that holds `path`.
     fn room(&self, path: &Path) -> io::Result<DiskSpace>;
     /// An id of this boot of the machine; `None` if the system has none.
     fn boot_id(&self) -> Option<String>;
-    /// Takes the exclusive lock on a file, and creates the file if needed. Fails with [`io::ErrorKind::WouldBlock`] if
-    /// another process has the lock.
+    /// Takes the exclusive lock on a file, and creates the file if it does not exist. Fails with
+    /// [`io::ErrorKind::WouldBlock`] if another process has the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 }
 
-/// An entry of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
-    /// The name. Entries whose names are not UTF-8 are left out, since Tidegate creates none.
+    /// The name of the file or subdirectory. Entries whose names are not UTF-8 are left out, since Tidegate creates
+    /// none.
     pub name: String,
-    /// Whether it is a directory.
     pub is_dir: bool,
 }
 
-/// The space of a disk, in bytes.
+/// The free and total space of a disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
     /// The free space that this process may use.
@@ -85,19 +84,19 @@ pub trait Lock: Send + Sync + Debug {}
 pub trait File: Send + Sync + Debug {
     /// Reads up to `buf.len()` bytes. Returns 0 only at the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
-    /// As [`File::read_at`], but returns `None` if the read would have to wait for the disk.
+    /// Like [`File::read_at`], but returns `None` if the read would have to wait for the disk.
     fn try_read_at(&self, buf: &mut [u8], position: u64) -> io::Result<Option<usize>>;
-    /// Writes all parts, one after the other.
+    /// Writes the buffers in `parts` consecutively, starting at byte `position` of the file.
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()>;
     /// Makes the content and the length durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// Cuts the file, or extends it with zeros.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Sets the time of the last change, in ms since 1970. The next sync makes it durable.
     fn set_modified(&self, millis: i64) -> io::Result<()>;
-    /// The system's handle, for calls that copy data within the kernel; `None` for a simulated file.
+    /// The file descriptor, for system calls that copy data within the kernel; `None` for a simulated file.
     fn handle(&self) -> Option<BorrowedFd<'_>> {
         None
     }
@@ -115,7 +114,7 @@ const SMALL_FILE_BYTES_MAX: u64 = 64 << 20;
 /// Reads a whole small file; `None` if it does not exist.
 ///
 /// # Errors
-/// Errors of the system, and [`io::ErrorKind::InvalidData`] for a file beyond 64 MiB.
+/// Any I/O error, or [`io::ErrorKind::InvalidData`] if the file is larger than 64 MiB.
 pub fn read_small(io: &dyn Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match io.open(path) {
         Ok(file) => file,
@@ -124,24 +123,24 @@ pub fn read_small(io: &dyn Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
     };
     let bytes = file.len()?;
     if bytes > SMALL_FILE_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{bytes} bytes are too many for a small file")));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the file is too large ({bytes} bytes)")));
     }
     let mut buf = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];
     read_exact_at(file.as_ref(), &mut buf, 0)?;
     Ok(Some(buf))
 }
 
-/// Reads a file that an operator has named, such as a certificate. Unlike [`read_small`], it needs no permission to
-/// write.
+/// Reads a file that an operator has configured, such as a certificate. Unlike [`read_small`], this does not need write
+/// permission.
 ///
 /// # Errors
-/// The system's, or [`io::ErrorKind::InvalidData`] if the file has more than 1 MiB.
+/// Any I/O error, or [`io::ErrorKind::InvalidData`] if the file is larger than 1 MiB.
 pub fn read_config_file(path: &Path) -> io::Result<Vec<u8>> {
     const BYTES_MAX: u64 = 1 << 20;
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut io::Read::take(fs::File::open(path)?, BYTES_MAX + 1), &mut bytes)?;
     if bytes.len() as u64 > BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has more than 1 MiB"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is larger than 1 MiB"));
     }
     Ok(bytes)
 }
@@ -166,7 +165,7 @@ pub fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> 
 /// the old or the new file exists completely.
 ///
 /// # Errors
-/// Errors of the system. The old or the new file then exists.
+/// Any I/O error. Either the old or the new file then exists.
 pub fn write_atomically(io: &dyn Io, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = &temporary_of(path);
     match io.remove_file(temporary) {
@@ -186,7 +185,7 @@ pub fn write_atomically(io: &dyn Io, path: &Path, bytes: &[u8]) -> io::Result<()
     })
 }
 
-/// The name of a file while it is written. [`write_atomically`] replaces one that is left over.
+/// The temporary name under which [`write_atomically`] writes a file. A leftover file with this name is replaced.
 pub(crate) fn temporary_of(path: &Path) -> PathBuf {
     path.with_added_extension("tmp")
 }

@@ -1,9 +1,11 @@
-//! Frees the blocks of large removed files in steps.
+//! Frees the disk blocks of large deleted files gradually, so that a deletion does not stall syncs.
 //!
 //! A file system frees a file when its last name and its last handle are gone. If the disk discards freed blocks, all
-//! syncs wait until that is done. The steps do the same work, and let syncs pass between them.
+//! syncs wait until that is done. Truncating the file in steps does the same work, but lets syncs run between the
+//! steps.
 //!
-//! Each handle of [`super::RealIo`] has a shared lock. So the one that gets the exclusive lock is the last one.
+//! Every handle that [`super::RealIo`] opens holds a shared lock, so a handle that can take the exclusive lock is the
+//! file's last handle.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -13,26 +15,29 @@ use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The largest folio of Linux's page cache. A cut within a folio would zero bytes that `sendfile` has yet to send.
+/// How many pages of a deleted file are freed at a time. This is the size of the largest folio (a unit of several
+/// pages) in Linux's page cache. Truncating within a folio would zero bytes that `sendfile` has yet to send.
 const STEP_PAGES: u64 = 2_048;
-/// The pause after a step is so many times as long as the step.
+/// The pause after each step of gradually truncating a deleted file, as a multiple of the time that the step took.
 const PAUSE_FACTOR: u32 = 2;
-/// A step that has waited behind a slow sync does not lengthen the pause beyond this.
+/// The longest pause between the steps of gradually truncating a deleted file. It applies when a slow sync has delayed
+/// a step.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
-/// The most closed files that wait for their steps. Further ones are freed at once.
+/// The maximum number of closed files queued for gradual freeing. Any further files are freed at once.
 const WAITING_MAX: usize = 32;
 
-/// An open file. The last handle of a large removed file frees it in the background.
+/// An open file. Dropping the last handle of a large deleted file frees the file's blocks in the background.
 #[derive(Debug)]
 pub(super) struct Handle {
     pub(super) file: File,
-    /// A file system that counts no links shows each file as removed.
+    /// Whether the file's link count was above 0 when it was opened. Only then does a later count of 0 mean that the
+    /// file was deleted, because some file systems always report 0.
     had_link: bool,
 }
 
 impl Handle {
     pub(super) fn new(file: File) -> Self {
-        // A file system without locks also gives no exclusive one.
+        // Failure is safe: a file system without locks does not grant the exclusive lock either.
         let _ = file.try_lock_shared();
         let had_link = file.metadata().is_ok_and(|found| found.nlink() > 0);
         Self { file, had_link }
@@ -42,11 +47,12 @@ impl Handle {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let open = || OpenOptions::new().read(true).write(true).open(path).map(Self::new);
         let handle = open()?;
-        // The file may have been removed or replaced before it had the lock.
+        // The file may have been removed or replaced before the lock was taken.
         if handle.had_link { Ok(handle) } else { open() }
     }
 
-    /// Whether a large file has no name and no other handle. The handle may lose its lock.
+    /// Whether this is the last handle of a deleted file that is large enough to be freed gradually (more than
+    /// `STEP_PAGES` pages). The check may release the handle's shared lock.
     fn is_unused(&self) -> bool {
         let is_removed = self.file.metadata().is_ok_and(|found| found.nlink() == 0 && found.len() > step_bytes());
         self.had_link && is_removed && self.file.try_lock().is_ok()
@@ -58,7 +64,7 @@ impl Drop for Handle {
         static WAITING: LazyLock<mpsc::SyncSender<File>> = LazyLock::new(|| {
             let (sender, files) = mpsc::sync_channel(WAITING_MAX);
             let free = move || files.into_iter().for_each(|file| shrink(&file));
-            // Without the thread, the channel refuses all files.
+            // If the thread cannot start, sending to the channel fails and files are freed at once.
             let _ = thread::Builder::new().name("removed-files".to_owned()).spawn(free);
             sender
         });
@@ -71,7 +77,8 @@ impl Drop for Handle {
     }
 }
 
-/// Removes a file. Its space is free on return, unless it is still open.
+/// Removes a file, and frees its disk space before returning. If the file is still open, the space is freed after its
+/// last handle is closed.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     let is_large = std::fs::metadata(path).is_ok_and(|found| found.len() > step_bytes());
     let handle = is_large.then(|| Handle::open(path).ok()).flatten();
@@ -83,7 +90,8 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// After an error, closing the file frees the rest.
+/// Truncates a deleted file a little at a time, so that freeing its blocks does not stall syncs. If a step fails,
+/// closing the file frees the remaining blocks.
 fn shrink(file: &File) {
     let steps = file.metadata().map_or(0, |found| found.len().div_ceil(step_bytes()));
     for left in (0..steps).rev() {
@@ -97,7 +105,8 @@ fn shrink(file: &File) {
     }
 }
 
-/// On a nearly full disk there is no pause, because writes may be waiting for the space.
+/// Returns how long to pause after freeing part of a deleted file. If less than a tenth of the disk is free, there is
+/// no pause, because writes may be waiting for the space.
 fn pause_after(step: Duration, free_blocks: u64, total_blocks: u64) -> Duration {
     if free_blocks < total_blocks / 10 { Duration::ZERO } else { PAUSE_MAX.min(PAUSE_FACTOR * step) }
 }
@@ -113,7 +122,7 @@ mod tests {
     use super::*;
     use crate::io::{Io, RealIo};
 
-    /// Creates a large file. The handle has no lock, so it sees the steps.
+    /// Creates a large file. The returned handle holds no lock, so it can watch the file shrink.
     fn observed(path: &Path) -> File {
         let file = File::create_new(path).unwrap();
         file.set_len(3 * step_bytes()).unwrap();

@@ -1,4 +1,5 @@
-//! `journal/checkpoint` says which frames count. It is replaced atomically.
+//! The file `journal/checkpoint` records which part of the journal (write-ahead log) recovery must replay. It is
+//! replaced atomically. A frame is one write to the journal, and a group holds the batches of one log in a frame.
 //!
 //! ```text
 //! 0                                                    the version
@@ -22,7 +23,7 @@ use crate::io::{Io, read_small, write_atomically};
 /// The file's name in the journal's directory.
 pub(crate) const FILE: &str = "checkpoint";
 
-/// The error for a journal's directory without the file, after a stop that was not clean.
+/// The error for a journal (write-ahead log) whose checkpoint file is missing after an unclean shutdown.
 pub(crate) fn lost(directory: &Path) -> Error {
     Error::Corrupt {
         path: directory.join(FILE),
@@ -31,25 +32,28 @@ pub(crate) fn lost(directory: &Path) -> Error {
     }
 }
 
-/// The content of the file. The default is an empty journal.
+/// The contents of `journal/checkpoint`, which tells recovery which part of the journal (write-ahead log) to replay.
+/// The default describes an empty journal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
-    /// Drawn each time that an empty journal gets its first file. Frames with another id do not count.
+    /// A random id, generated whenever an empty journal gets its first file. Every frame (journal write) carries the
+    /// id, so that frames left by an earlier journal can be ignored.
     pub(crate) id: Uuid,
-    /// How many files may have frames.
+    /// The number of journal files that may contain data.
     pub(crate) files: usize,
-    /// The length of each file.
+    /// The fixed size of each journal file, in bytes.
     pub(crate) file_bytes: u64,
-    /// The file that begins with the first frame.
+    /// The index of the journal (write-ahead log) file at which recovery starts to replay.
     pub(crate) first_file: usize,
-    /// The number of the oldest frame that a start needs.
+    /// The sequence number of the oldest frame (journal write) that recovery must replay.
     pub(crate) first_frame: u64,
-    /// The first frame that counts, for logs that were cut or removed.
+    /// For each log that was truncated or removed, the first frame (journal write) to replay. Its batches in earlier
+    /// frames are ignored.
     pub(crate) voided: BTreeMap<LogKey, u64>,
 }
 
 impl Checkpoint {
-    /// `None` if there is no such file.
+    /// Reads the checkpoint. Returns `None` if the file does not exist.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`].
@@ -59,10 +63,12 @@ impl Checkpoint {
         Self::parse(&bytes).map(Some).ok_or_else(|| Error::Corrupt {
             path,
             position: 0,
-            reason: "not a journal's checkpoint".to_owned(),
+            reason: "not a valid journal checkpoint".to_owned(),
         })
     }
 
+    /// Replaces the journal's checkpoint file atomically.
+    ///
     /// # Errors
     /// [`Error::Io`]. The file then has the old or the new content.
     pub(crate) fn write(&self, io: &dyn Io, directory: &Path) -> Result<(), Error> {
@@ -70,7 +76,8 @@ impl Checkpoint {
         write_atomically(io, &path, self.to_text().as_bytes()).map_err(Error::io("write", &path))
     }
 
-    /// Whether a log's group in the frame `number` counts.
+    /// Whether recovery should replay the batches of `log` in the frame (journal write) with this number. False if the
+    /// log was truncated or removed after that frame.
     pub(crate) fn counts(&self, log: LogKey, number: u64) -> bool {
         self.voided.get(&log).is_none_or(|first| number >= *first)
     }
@@ -102,7 +109,7 @@ impl Checkpoint {
             };
             parsed.voided.insert(log, frame.parse().ok()?);
         }
-        // Compares the CRC as well.
+        // Comparing the encoded text also verifies the CRC.
         (parsed.to_text() == text).then_some(parsed)
     }
 }

@@ -1,4 +1,4 @@
-//! The journal's files `0` to `3`: creating them, and reading their frames.
+//! Creates the data files of the journal (write-ahead log), named `0` to `3`, and reads them during a replay.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -13,18 +13,19 @@ use crate::error::is_unreadable;
 use crate::files::segment_files::remove_if_there;
 use crate::io::{File, Io, read_exact_at};
 
-/// Zeros that are written at a time. Linux caches a larger write in larger units, which makes each later small write
-/// and sync slower.
+/// The buffer with which a new journal file is filled with zeros. It is small because Linux caches a larger write in
+/// larger units, which makes each later small write and sync slower.
 const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
-/// Zeros that are written between two syncs. Syncing a whole file at once would delay the syncs of records.
+/// How many bytes are written between two syncs while a new journal file is filled with zeros. Syncing a whole file at
+/// once would delay the syncs of records.
 const SYNC_BYTES: u64 = 1 << 20;
 
 pub(super) fn path_of(directory: &Path, file: usize) -> PathBuf {
     directory.join(file.to_string())
 }
 
-/// Opens a file that has `bytes` bytes, or writes one full of zeros. A sync of a write into such a file writes no
-/// metadata. Gives up when `is_cancelled` returns true.
+/// Opens a journal file of `bytes` bytes, or creates it filled with zeros. Because the file is preallocated, later
+/// syncs need not write file system metadata. Stops early when `is_cancelled` returns true.
 ///
 /// # Errors
 /// [`Error::Io`]; no file is left.
@@ -51,7 +52,7 @@ pub(super) fn prepare(
         }
         Ok(file)
     };
-    // Also a file that was there: the process that has created it may have been killed before these syncs.
+    // Sync an existing file too, because the process that created it may have been killed before syncing it.
     let sync = |file: Arc<dyn File>| {
         let synced = file.sync_data().and_then(|()| io.sync_dir(path.parent().unwrap_or(path)));
         synced.map(|()| file).map_err(Error::io("sync", path))
@@ -59,7 +60,7 @@ pub(super) fn prepare(
     fill().and_then(sync).inspect_err(|_| drop(io.remove_file(path)))
 }
 
-/// A frame as it was read.
+/// A frame read from a journal file. A frame is one write to the journal, and can hold batches of several logs.
 #[derive(Debug)]
 pub(crate) struct Frame<'a> {
     pub(crate) path: &'a Path,
@@ -68,11 +69,11 @@ pub(crate) struct Frame<'a> {
     pub(crate) groups: Vec<StoredGroup<'a>>,
 }
 
-/// Passes the frames that the checkpoint needs to `visit`, in order. Returns an [`Error::Corrupt`] for each place where
-/// frames are lost.
+/// Passes each frame (journal write) to `visit` in order, starting at the checkpoint's first frame. Returns an
+/// [`Error::Corrupt`] for each place where frames are lost.
 ///
-/// A frame is written only after the one before is synced. So only the last frame can be incomplete, and a frame that
-/// is missing before a later one is lost.
+/// A frame is written only after the previous frame is synced. Therefore only the last frame can be incomplete, and a
+/// missing frame that is followed by a later one indicates data loss.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -121,8 +122,8 @@ pub(crate) fn read_frames(
     Ok(lost)
 }
 
-/// Reads the frame at the start of `within` into `buffer`, if there is one whose number is at least `next`. Frames of
-/// an earlier turn have smaller numbers.
+/// Reads the frame (journal write) at the start of `within` into `buffer`, if there is one whose number is at least
+/// `next`. Frames left over from an earlier use of the file have smaller numbers.
 fn read_frame(
     file: &dyn File,
     within: Range<u64>,

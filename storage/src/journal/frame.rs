@@ -1,4 +1,5 @@
-//! The bytes of a frame: the groups of batches that one sync of the journal makes durable. All numbers are big-endian.
+//! The binary format of a journal frame. A frame holds everything that one journal sync makes durable, as *groups* of
+//! consecutive batches from one log each. All numbers are big-endian.
 //!
 //! ```text
 //! head    magic 8 | journal id 16 | number 8 | groups 4 | bytes of the batches 4
@@ -9,58 +10,57 @@
 //! zeros   up to a multiple of 4,096 bytes
 //! ```
 //!
-//! Clients never learn the journal id, so no record can pass for a head. Each group has its own CRC, so damage to one
-//! concerns one log.
+//! Clients never learn the journal id, so they cannot craft a record that looks like a frame's head. Each group has its
+//! own CRC, so a damaged group affects only one log.
 
 use bytes::{Buf as _, BufMut as _};
 use tidegate_types::{Offset, PartitionIndex, SequencedBatch, TopicId};
 use uuid::Uuid;
 
-/// Frames begin at multiples of this size, so that writing one never changes a page of another.
+/// The alignment of frames (journal writes), in bytes. It ensures that writing a frame never changes a page of another
+/// frame.
 pub(super) const BLOCK_BYTES: u64 = 4 << 10;
-/// The largest frame.
+/// The maximum size of a frame (one write to the journal), in bytes.
 pub(super) const FRAME_BYTES_MAX: u64 = 4 << 20;
 pub(super) const HEAD_BYTES: usize = 48;
 pub(super) const ENTRY_BYTES: usize = 60;
 const MAGIC: &[u8; 8] = b"TGJOURN1";
 
-/// A log, as the journal names it.
+/// Identifies a partition's log in the journal, the write-ahead log that all partitions share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogKey {
-    /// The id of its topic. A new topic of the same name has another one.
+    /// The topic id, which distinguishes a topic from an earlier one with the same name.
     pub topic: TopicId,
-    /// Its partition.
     pub partition: PartitionIndex,
 }
 
-/// Where a group of batches belongs.
+/// Describes where consecutive batches in the journal (write-ahead log) belong: their log, segment and file position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// The log.
     pub log: LogKey,
-    /// The base offset of the segment.
+    /// The base offset of the segment that the batches belong to.
     pub segment: Offset,
     /// The position of the first batch in the segment's file.
     pub position: u64,
-    /// The first offset of the group.
+    /// The first offset of the batches that this entry describes.
     pub first: Offset,
-    /// The offset after the group.
+    /// The offset after the last batch that this entry describes.
     pub end: Offset,
     /// The size of the batches.
     pub bytes: u32,
 }
 
-/// The head of a frame.
+/// The fixed-size header of a frame (one write to the journal).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
-    /// The previous frame's number plus one.
+    /// The frame's sequence number, which increases by one with each write to the journal.
     pub(super) number: u64,
     groups: u32,
     data_bytes: u32,
     table_crc: u32,
 }
 
-/// A group as it was read.
+/// Consecutive batches of one log, as read back from the journal (write-ahead log).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoredGroup<'a> {
     pub(crate) entry: Entry,
@@ -69,18 +69,19 @@ pub(crate) struct StoredGroup<'a> {
 }
 
 impl StoredGroup<'_> {
-    /// Whether the batches are those that were written.
+    /// Whether the batches match the CRC that the journal stores for them.
     pub(crate) fn is_whole(&self) -> bool {
         crc32c::crc32c(self.data) == self.crc
     }
 }
 
-/// The size of a frame with so many groups, whose batches have `data_bytes` bytes.
+/// The size of a frame (journal write) that holds `data_bytes` bytes of batches in `groups` groups. A group is a
+/// sequence of batches from one log.
 pub(super) fn frame_bytes(groups: u64, data_bytes: u64) -> u64 {
     (HEAD_BYTES as u64 + groups * ENTRY_BYTES as u64 + data_bytes).next_multiple_of(BLOCK_BYTES)
 }
 
-/// Replaces the content of `out` by a frame of at most [`FRAME_BYTES_MAX`] bytes.
+/// Encodes batches as one frame (journal write) of at most [`FRAME_BYTES_MAX`] bytes, replacing the contents of `out`.
 pub(super) fn encode<'a>(
     out: &mut Vec<u8>,
     id: Uuid,
@@ -119,7 +120,7 @@ pub(super) fn encode<'a>(
 }
 
 impl Head {
-    /// `None` if the bytes are not the head of a frame of the journal `id`.
+    /// Parses a frame header. Returns `None` if it is invalid or belongs to a journal other than `id`.
     pub(super) fn parse(bytes: &[u8; HEAD_BYTES], id: Uuid) -> Option<Self> {
         let mut rest = bytes.strip_prefix(MAGIC)?.strip_prefix(id.as_bytes())?;
         let head = Self {
@@ -136,7 +137,8 @@ impl Head {
         frame_bytes(self.groups.into(), self.data_bytes.into())
     }
 
-    /// The groups of the frame that begins with this head; `None` if its table is damaged.
+    /// Splits the frame that has this header into the batches of each log. Returns `None` if the frame's table of
+    /// contents is damaged.
     pub(super) fn groups<'a>(&self, frame: &'a [u8]) -> Option<Vec<StoredGroup<'a>>> {
         let (table, mut data) = frame.get(HEAD_BYTES..)?.split_at_checked(self.groups as usize * ENTRY_BYTES)?;
         if crc32c::crc32c(table) != self.table_crc {

@@ -1,4 +1,4 @@
-//! Creating the journal's files, freeing those that no log needs, and emptying the journal.
+//! Maintains the journal: creates its files, frees files that no log needs any more, and empties the journal.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,22 +15,23 @@ use crate::Error;
 use crate::files::segment_files::remove_if_there;
 use crate::io::File;
 
-/// The journal takes at most this part of its disk.
+/// The journal's size is limited to the disk's size divided by this number.
 const DISK_PART: u64 = 64;
 
-/// The size of each file of a journal of `bytes` bytes, on a disk of `disk_bytes` bytes (0: unknown). With 0 there is
-/// no journal.
+/// Returns the size of each file for a journal of `bytes` bytes on a disk of `disk_bytes` bytes (0 if unknown). A
+/// result of 0 disables the journal.
 fn file_bytes(bytes: u64, disk_bytes: u64) -> u64 {
     let bytes = if disk_bytes == 0 { bytes } else { bytes.min(disk_bytes / DISK_PART) };
     bytes / FILES as u64 / BLOCK_BYTES * BLOCK_BYTES
 }
 
 impl Journal {
-    /// Does what is due, for a journal of `bytes` bytes. `take_space` refuses a new file of some size if the disk has
-    /// no room for it.
+    /// Maintains a journal (write-ahead log) of `bytes` bytes: frees the files whose batches are all synced in their
+    /// segments, and creates the next file before the current one fills up. `take_space` is called with the size of
+    /// each new file, and fails if the disk does not have enough space.
     ///
     /// # Errors
-    /// [`Error::Io`], also once after a frame has failed. A later call tries again.
+    /// [`Error::Io`]. An earlier failure to write a frame is also reported here, once. A later call tries again.
     pub(crate) fn maintain(&self, bytes: u64, take_space: impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
         let _alone = self.maintenance.lock();
         if self.is_stopped.load(Ordering::Relaxed) {
@@ -46,7 +47,8 @@ impl Journal {
         self.add_file(&take_space)
     }
 
-    /// Takes no more frames, and empties the journal if all logs are settled. Returns whether it is empty.
+    /// Stops accepting writes, and empties the journal (write-ahead log) if all its batches are also synced in their
+    /// segments. Returns whether it is empty.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -61,7 +63,8 @@ impl Journal {
         self.empty_if_settled()
     }
 
-    /// Returns whether the journal is empty.
+    /// Empties the journal (write-ahead log) if all its batches are also synced in their segments. Returns whether it
+    /// is empty.
     pub(super) fn empty_if_settled(&self) -> Result<bool, Error> {
         let mut checkpoint = self.checkpoint.lock();
         {
@@ -75,7 +78,7 @@ impl Journal {
         Ok(true)
     }
 
-    /// Opens an empty journal, and removes files of another size.
+    /// Opens an empty journal for writing, and removes leftover journal files that do not have the required size.
     fn begin(&self, bytes: u64, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
         let io = self.io.as_ref();
         let disk_bytes =
@@ -92,7 +95,7 @@ impl Journal {
         let files = vec![self.prepare(0, file_bytes, take_space)?];
         let first = Checkpoint { id, files: 1, file_bytes, ..Checkpoint::default() };
         let saved = self.save(&mut self.checkpoint.lock(), |checkpoint| *checkpoint = first);
-        // After an error the checkpoint may name the file, so it has to be emptied before the file may go.
+        // After an error the checkpoint may list the file, so the journal must be emptied before the file is removed.
         let open = OpenJournal { id, ring: Ring::new(file_bytes), files, is_full: false };
         self.change(|state| state.phase = if saved.is_ok() { Phase::Open(open) } else { Phase::Closed });
         saved
@@ -111,7 +114,8 @@ impl Journal {
         prepare(self.io.as_ref(), &path, bytes, || self.is_stopped.load(Ordering::Relaxed))
     }
 
-    /// Moves the checkpoint past the files that no log needs.
+    /// Frees for reuse the journal files whose batches are all synced in their segments, by advancing the journal's
+    /// checkpoint past them.
     fn free_files(&self) -> Result<(), Error> {
         let mut checkpoint = self.checkpoint.lock();
         let start = self.change(|state| {
@@ -133,7 +137,7 @@ impl Journal {
             Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes(), open.files.len()))
         };
         let Some((missing, bytes, prepared)) = self.state.lock().open().and_then(plan) else { return Ok(()) };
-        // A failed write of the checkpoint may have named the file already, so a second attempt must not remove it.
+        // A failed checkpoint write may already have listed the file, so a retry must not remove the file.
         if prepared == missing {
             let file = self.prepare(missing, bytes, take_space)?;
             self.state.lock().open().into_iter().for_each(|open| open.files.push(Arc::clone(&file)));
@@ -143,7 +147,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Gives an open journal more room.
+    /// Applies `grow`, a callback that adds or frees a file, to the journal (write-ahead log). Does nothing if the
+    /// journal is not open for writing.
     fn grow(&self, grow: impl FnOnce(&mut OpenJournal)) {
         self.change(|state| {
             if let Some(open) = state.open() {

@@ -1,15 +1,17 @@
-//! The journal: one sync makes the small appends of many logs durable.
+//! The journal is a write-ahead log that lets one sync make the small appends of many logs durable.
 //!
-//! An append is first written to its segment. Then its batches are copied into a frame of the journal, together with
-//! those of other logs, and only the journal is synced. A log is *settled* when its segment is synced as well. A start
-//! replays the journal before it opens a log. `docs/decisions/one-journal.md` has the reasons and the measurements.
+//! An append is first written to its segment. Its batches are then copied into the journal as a *group*. The groups of
+//! several logs form one *frame*, and only the journal is synced. A log is *settled* once its segment is synced too, so
+//! that it no longer depends on the journal. At startup, before any log is opened, a *replay* writes the groups into
+//! the segments that lack them. It skips groups that have been *voided*, that is, marked as obsolete.
+//! `docs/decisions/durability.md` has the reasons and the measurements.
 //!
 //! | rule | why |
 //! |---|---|
-//! | a group is in its segment before it is in a frame | records that a full disk has refused never come back |
-//! | a group begins at its log's synced end | a replay leaves no gap |
-//! | a file is written again only after its logs are settled and the checkpoint says so | it may hold the only copy |
-//! | a log is settled, and its groups are void, before it is cut or removed | a replay would overwrite other records |
+//! | a group is written to its segment before the journal | a replay must not restore records rejected by a full disk |
+//! | a group starts where its log's synced records end | a replay must not leave a gap |
+//! | a file is reused only after its logs are settled and the checkpoint has moved on | it may hold the only copy |
+//! | a log is settled and its groups are voided before truncation or removal | a replay would overwrite other records |
 //! | the journal is emptied only when all logs are settled | a log that fails to open keeps its records for repair |
 //!
 //! While the journal is off, full or closed, each log syncs its own segment.
@@ -49,10 +51,12 @@ use crate::io::Io;
 /// The journal's directory in the data directory.
 pub const DIRECTORY: &str = "journal";
 
-/// A group of this size or more is synced in its own segment: writing it twice would cost more than the sync.
+/// Appends of this size or more bypass the journal (write-ahead log), because writing them twice would cost more than
+/// syncing the segment.
 pub(crate) const GROUP_BYTES_MAX: u64 = 64 << 10;
 
-/// Batches that are in their segment and wait for a sync.
+/// Consecutive batches of one log that have been written to their segment but are not yet durable. The journal
+/// (write-ahead log) stores them as one unit.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) entry: Entry,
@@ -61,29 +65,30 @@ pub(crate) struct Group<'a> {
     pub(crate) directory: &'a Path,
 }
 
-/// What operators see of the journal.
+/// The state of the journal (write-ahead log) that is reported to operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JournalStatus {
-    /// Whether it takes appends.
+    /// Whether the journal accepts appends.
     pub is_accepting: bool,
-    /// The bytes that a start would replay.
+    /// The number of journal bytes that recovery would replay after a crash.
     pub used_bytes: u64,
 }
 
-/// The journal of a data directory.
+/// The write-ahead log of a data directory. It lets one sync make the small appends of many partitions durable.
 pub struct Journal {
     io: Arc<dyn Io>,
     directory: PathBuf,
     suspects: Arc<SuspectSegments>,
-    /// The checkpoint as it was last written. Held while it is written, and while frames are read.
+    /// The last checkpoint that was written. The lock is held while the checkpoint is written and while the journal's
+    /// files are read.
     checkpoint: Mutex<Checkpoint>,
-    /// Never held during I/O.
+    /// The journal's in-memory state. This lock is never held during I/O.
     state: Mutex<State>,
-    /// The buffer of the frame that is being written. One frame is written at a time.
+    /// The buffer in which the next journal write (a frame) is encoded. Its lock allows only one write at a time.
     frame: Mutex<Vec<u8>>,
-    /// Held during the maintenance.
+    /// Held while journal files are created, freed or emptied, so that only one thread does this at a time.
     maintenance: Mutex<()>,
-    /// [`State::is_accepting`], for appends.
+    /// A copy of [`State::is_accepting`] that appends can read without a lock.
     is_accepting: AtomicBool,
     is_stopped: AtomicBool,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -96,19 +101,19 @@ impl std::fmt::Debug for Journal {
 }
 
 impl Journal {
-    /// Sets the function that is called, on any thread, when [`Journal::due`] or the maintenance may have work. Only
-    /// the first one counts.
+    /// Registers a callback that is invoked, on any thread, when the journal may need attention: logs must sync their
+    /// segments (see [`Journal::due`]), or journal files must be created or freed. Only the first registration has an
+    /// effect.
     pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.wake.set(Box::new(wake));
     }
 
-    /// The logs that have to be settled, by [`PartitionLog::sync`](crate::PartitionLog::sync), so that the journal does
-    /// not get full.
+    /// The logs whose segments must now be synced with [`PartitionLog::sync`](crate::PartitionLog::sync), so that the
+    /// journal does not fill up.
     pub fn due(&self) -> Vec<LogKey> {
         self.state.lock().due()
     }
 
-    /// The current state.
     pub fn status(&self) -> JournalStatus {
         let mut state = self.state.lock();
         JournalStatus {
@@ -117,12 +122,13 @@ impl Journal {
         }
     }
 
-    /// Whether the next group will probably get a place.
+    /// Whether the journal (write-ahead log) currently accepts appends. This is only a hint, because the journal can
+    /// fill up or close before the next append.
     pub(crate) fn is_accepting(&self) -> bool {
         self.is_accepting.load(Ordering::Relaxed)
     }
 
-    /// Changes the state, and wakes up the maintenance if the change gives it work.
+    /// Applies `change` to the journal's state, and wakes the journal's maintenance task if there is now work for it.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let summary = |state: &State| (state.is_accepting(), state.needs_maintenance());
@@ -143,10 +149,11 @@ impl Journal {
         }
     }
 
-    /// Writes and syncs one frame with the first of the groups. Returns how many of them are durable now. With 0, the
-    /// first group is too large, or the journal is full or closed.
+    /// Writes as many of the leading `groups` (each holds batches of one log) as fit into one journal write, and syncs
+    /// the journal. Returns how many groups are now durable. A result of 0 means that the first group is too large, or
+    /// that the journal is full or closed.
     ///
-    /// The logs of all groups that were tried count as not settled, because a failed write may be on the disk.
+    /// The logs count as depending on the journal even if the write fails, because the data may still be on disk.
     pub(crate) fn commit(&self, groups: &[Group<'_>]) -> usize {
         let mut frame = self.frame.lock();
         let reserved = self.change(|state| {
@@ -181,7 +188,7 @@ impl Journal {
         0
     }
 
-    /// Notes that a log's segment is synced.
+    /// Records that a log's segment is synced, so that the log no longer needs its batches in the journal.
     pub(crate) fn settled(&self, log: LogKey) {
         let mut state = self.state.lock();
         let was_unsettled = state.logs.get_mut(&log).is_some_and(|log| log.unsettled.take().is_some());
@@ -192,16 +199,16 @@ impl Journal {
         }
     }
 
-    /// Whether the journal has groups that the log's segment may lack.
+    /// Whether the journal (write-ahead log) has batches of this log that may not be synced in the log's segment.
     pub(crate) fn is_unsettled(&self, log: LogKey) -> bool {
         self.state.lock().logs.get(&log).is_some_and(|log| log.unsettled.is_some())
     }
 
-    /// Makes sure that no replay uses the groups that some logs have so far. `is_void` gets each log that has groups,
-    /// and its directory.
+    /// Makes future replays ignore the batches that the selected logs have in the journal so far. `is_void` selects the
+    /// logs: it is called with the key and directory of each log that has batches in the journal.
     ///
     /// # Errors
-    /// [`Error::Io`]. The groups may still count.
+    /// [`Error::Io`]. A replay may then still apply the batches.
     pub(crate) fn void(&self, is_void: impl Fn(LogKey, Option<&Path>) -> bool) -> Result<(), Error> {
         let mut checkpoint = self.checkpoint.lock();
         let (logs, next_frame) = {
@@ -218,7 +225,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the changed checkpoint. After an error the old one stays in memory, and either may be on the disk.
+    /// Applies `change` to the journal's checkpoint, and writes it to disk. After an error, the checkpoint in memory is
+    /// unchanged, and the file may hold either the old or the new version.
     fn save(&self, checkpoint: &mut Checkpoint, change: impl FnOnce(&mut Checkpoint)) -> Result<(), Error> {
         let mut changed = checkpoint.clone();
         change(&mut changed);
@@ -228,8 +236,8 @@ impl Journal {
     }
 }
 
-/// How many of the first groups fit a frame of at most `bytes_max` bytes, and the size of this frame. `None` if none
-/// fits.
+/// Returns how many of the leading groups (each holds batches of one log) fit into a frame (one journal write) of at
+/// most `bytes_max` bytes, and the size of that frame. Returns `None` if no group fits.
 fn one_frame(groups: &[Group<'_>], bytes_max: u64) -> Option<(usize, u64)> {
     let sizes = groups.iter().zip(1..).scan(0, |data_bytes, (group, count)| {
         *data_bytes += u64::from(group.entry.bytes);

@@ -1,7 +1,7 @@
-//! Writing the journal's groups into the segments that lack them. A second replay changes nothing.
+//! Replays the journal (write-ahead log): writes its batches into the segments that lack them. Replay is idempotent.
 //!
-//! Only the last segment of a log takes groups. An earlier one was synced before the next began, and compaction may
-//! have changed it since.
+//! Only a log's last segment is written to. Each earlier segment was synced before the next was created, and compaction
+//! may have changed it since.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,51 +18,56 @@ use crate::files::segment_files::{file_name, parse_file_name};
 use crate::files::suspect_segments::SuspectSegments;
 use crate::io::{File, Io, read_exact_at};
 
-/// Consecutive groups of a log are compared and written together, up to this many bytes.
+/// The maximum number of bytes of one log that a journal replay buffers before it compares them with the segment and
+/// writes them.
 const RUN_BYTES_MAX: usize = 256 << 10;
-/// The most bytes that wait in the runs of all logs.
+/// The maximum number of bytes that a replay buffers for all logs together.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
-/// What a replay does to a segment.
+/// How a replay of the journal (write-ahead log) treats a segment: it only checks it, adds missing batches, or rewrites
+/// the batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Counts what is missing.
+    /// Only detects which batches the segment lacks.
     Check,
-    /// Writes what is missing.
+    /// Writes the batches that the segment lacks.
     Complete,
-    /// Writes all groups. After a failed sync the page cache may show bytes that are not on the disk.
+    /// Writes all of the journal's batches, even those that the segment seems to have, because after a failed sync the
+    /// page cache may show bytes that are not on the disk.
     Rewrite,
 }
 
-/// The last segment of a log, during and after a replay. It is not synced.
+/// The segment that a replay writes to, which is the last segment of its log. The replay itself does not sync it.
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn File>,
-    /// The offset after the last group.
+    /// The offset after the last batch replayed from the journal.
     pub(crate) end: Offset,
-    /// The position of the first byte that the file has lacked.
+    /// The position of the first byte that the journal has but the segment file lacked.
     pub(crate) first_missing: Option<u64>,
     base: Offset,
     mode: Mode,
-    /// The file's length, with all groups so far.
+    /// The length of the segment file, including all batches replayed so far.
     length: u64,
-    /// Groups that wait to be compared.
+    /// Consecutive batches from the journal, buffered until they are compared with the segment file.
     run: Vec<u8>,
-    /// The position of `run` in the file.
+    /// The position in the segment file at which the batches buffered in `run` belong.
     run_position: u64,
     stop: Option<Stop>,
 }
 
-/// Why the later groups of a log were left out.
+/// Why the replay skipped the rest of a log's batches in the journal.
 #[derive(Debug)]
 struct Stop {
-    /// The number of the frame, if a group is damaged.
+    /// The number of the frame (journal write) with the damaged batches, if damage stopped the replay.
     frame: Option<u64>,
     error: Error,
 }
 
 impl Target {
+    /// Prepares to replay the journal into an open segment file.
+    ///
     /// # Errors
     /// [`Error::Io`].
     pub(crate) fn new(path: PathBuf, file: Arc<dyn File>, base: Offset, mode: Mode) -> Result<Self, Error> {
@@ -81,7 +86,7 @@ impl Target {
         })
     }
 
-    /// The last segment in a log's directory.
+    /// Opens the last segment in a log's directory, so that the journal can be replayed into it.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if there is none; [`Error::Io`].
@@ -137,7 +142,7 @@ impl Target {
         Ok(())
     }
 
-    /// Up to `bytes` bytes of the file.
+    /// Reads up to `bytes` bytes of the segment file, starting at `position`.
     fn read(&self, position: u64, bytes: usize) -> Result<Vec<u8>, Error> {
         let length = self.file.len().map_err(Error::io("read the length of", &self.path))?;
         let mut found = vec![0; usize::try_from(length.saturating_sub(position)).map_or(bytes, |rest| rest.min(bytes))];
@@ -145,8 +150,8 @@ impl Target {
         Ok(found)
     }
 
-    /// A file that lacks nothing is not written, so it keeps its time, from which retention estimates the age of its
-    /// records.
+    /// Writes the buffered batches to the segment. A file that already contains them is left untouched, because
+    /// retention estimates the age of records from the file's modification time.
     fn write_run(&mut self) -> Result<(), Error> {
         let position = self.run_position;
         let run = std::mem::take(&mut self.run);
@@ -170,21 +175,26 @@ impl Target {
         Ok(())
     }
 
-    /// Damage in the last frame is a write that a crash has interrupted. Its records were not acknowledged.
+    /// Completes the replay of this log. Damage in the last frame (journal write) is ignored: a crash interrupted that
+    /// write, so its records were never acknowledged.
     fn finish(mut self, last_frame: u64) -> Result<Self, Error> {
         self.write_run()?;
         self.stop.take_if(|stop| stop.frame == Some(last_frame));
         Ok(self)
     }
 
+    /// Checks that all of the log's batches in the journal were replayed.
+    ///
     /// # Errors
-    /// [`Error::Corrupt`] if groups were left out.
+    /// [`Error::Corrupt`] if batches were skipped.
     pub(crate) fn into_whole(mut self) -> Result<Self, Error> {
         self.stop.take().map_or(Ok(self), |stop| Err(stop.error))
     }
 
+    /// Syncs the segment after the replay.
+    ///
     /// # Errors
-    /// [`Error::Io`]. The segment is a suspect then.
+    /// [`Error::Io`]. The segment is then added to `suspects`.
     pub(crate) fn sync(&self, io: &dyn Io, suspects: &SuspectSegments) -> Result<(), Error> {
         self.file.sync_data().map_err(|source| {
             self.path.parent().into_iter().for_each(|directory| suspects.add(io, directory));
@@ -193,17 +203,18 @@ impl Target {
     }
 }
 
-/// The result of a replay.
+/// The result of replaying the journal (write-ahead log) into the segments.
 #[derive(Debug)]
 pub(crate) struct Replayed {
-    /// The logs that have groups in the journal, each with its segment or with the reason why it cannot take them.
+    /// The logs that have batches in the journal, each with its replayed segment or the error that prevented the
+    /// replay.
     pub(crate) logs: BTreeMap<LogKey, Result<Target, Error>>,
-    /// Places where frames are lost. It is not known which logs had groups in them.
+    /// An error for each place where journal data is lost. It is not known which logs had batches there.
     pub(crate) lost_frames: Vec<Error>,
 }
 
-/// Replays the journal in `directory`. `open` is called once for each log that has groups; if it returns `None`, the
-/// log is left out.
+/// Replays the journal in `directory`. `open` is called once for each log that has batches in the journal; if it
+/// returns `None`, the log is left out.
 ///
 /// # Errors
 /// [`Error::Io`] if the journal cannot be read.
@@ -241,8 +252,8 @@ pub(crate) fn replay(
     Ok(Replayed { logs: logs.collect(), lost_frames })
 }
 
-/// The directory of each log in the data directory `root`. A log whose `partition.metadata` cannot be read is left out,
-/// and so is one that two directories claim: one of them is a copy.
+/// Finds the directory of each log in the data directory `root`. A log is omitted if its `partition.metadata` cannot be
+/// read, or if two directories have its topic id and partition, which means that one of them is a copy.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -259,7 +270,7 @@ pub(crate) fn log_directories(io: &dyn Io, root: &Path) -> Result<BTreeMap<LogKe
     Ok(claimed.into_iter().filter_map(|(log, only)| Some((log, only?))).collect())
 }
 
-/// The error of a log that has groups in the journal and no directory.
+/// The error for a log that has batches in the journal (write-ahead log), but whose directory was not found.
 pub(crate) fn no_directory(root: &Path, log: LogKey) -> Error {
     let LogKey { topic, partition } = log;
     let reason = format!(

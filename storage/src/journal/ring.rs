@@ -1,14 +1,16 @@
-//! Where the next frame goes, and which files may be written again. It does no I/O.
+//! Decides where the next frame (one write to the journal, a write-ahead log) goes, and which journal files may be
+//! reused. This module does no I/O.
 //!
-//! The files are used in turn. A *turn* is one use of one file; turns are counted from 0.
+//! The files are used round-robin. Each use of a file has a *file sequence number* (`file_seq`), counted from 0.
 
-/// The number of files.
+/// The number of files that the journal (write-ahead log) writes to in rotation.
 pub(super) const FILES: usize = 4;
 
-/// With this many turns in use, the logs of the oldest one are settled. The time of two files is left for that.
+/// When this many of the four journal (write-ahead log) files are in use, logs with batches in the oldest file must
+/// sync their segments, so that the file can be reused. They have until the third and fourth files are full.
 const SETTLE_FILES: u64 = 3;
 
-/// The place of a frame.
+/// The location of a frame (one journal write) in the journal's files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FramePosition {
     pub(super) file_seq: u64,
@@ -16,21 +18,22 @@ pub(super) struct FramePosition {
     pub(super) number: u64,
 }
 
-/// The file of a turn.
+/// Returns the index of the journal file for `file_seq`, a counter that increases each time the journal rotates to its
+/// next file.
 pub(super) fn file_of(file_seq: u64) -> usize {
     usize::try_from(file_seq % FILES as u64).unwrap_or(0)
 }
 
-/// The use of the files.
+/// Tracks which parts of the journal's files are in use.
 #[derive(Debug, Clone)]
 pub(super) struct Ring {
     file_bytes: u64,
-    /// The number of files that the checkpoint names.
+    /// The number of journal files that have been created and listed in the journal's checkpoint.
     files: usize,
-    /// The oldest turn that the checkpoint needs.
+    /// The sequence number of the oldest journal file that recovery would replay.
     first_file_seq: u64,
     next: FramePosition,
-    /// The number of the first frame in each file.
+    /// The sequence number of the first frame (journal write) in each file.
     first_frames: [u64; FILES],
 }
 
@@ -50,17 +53,17 @@ impl Ring {
         self.file_bytes
     }
 
-    /// The number of the next frame.
+    /// The sequence number that the next frame (journal write) gets.
     pub(super) fn next_number(&self) -> u64 {
         self.next.number
     }
 
-    /// The bytes that a start would read.
+    /// The number of journal bytes that recovery would replay after a crash.
     pub(super) fn used_bytes(&self) -> u64 {
         (self.next.file_seq - self.first_file_seq) * self.file_bytes + self.next.position
     }
 
-    /// Whether the next turn can begin.
+    /// Whether the next file exists and is free for writing.
     pub(super) fn has_next_file(&self) -> bool {
         self.files_in_use() < FILES as u64 && file_of(self.next.file_seq + 1) < self.files
     }
@@ -69,7 +72,8 @@ impl Ring {
         self.next.file_seq - self.first_file_seq + 1
     }
 
-    /// Takes the place for a frame of at most one file's size; `None` if no file is free.
+    /// Reserves space for a frame (one journal write), which must not be larger than one file. Returns `None` if no
+    /// file is free.
     pub(super) fn reserve(&mut self, bytes: u64) -> Option<FramePosition> {
         if self.next.position + bytes > self.file_bytes {
             if !self.has_next_file() {
@@ -83,35 +87,40 @@ impl Ring {
         Some(place)
     }
 
-    /// The file that has to be created next. The files are created one by one, so a node with few appends has few.
+    /// The index of the journal (write-ahead log) file to create now, if any. The next file is created only when the
+    /// current one is half full or a write did not fit (`is_full`), so a node with little traffic has few files.
     pub(super) fn missing_file(&self, is_full: bool) -> Option<usize> {
         let is_near = is_full || self.next.position >= self.file_bytes / 2;
         (self.files < FILES && file_of(self.next.file_seq + 1) == self.files && is_near).then_some(self.files)
     }
 
-    /// The checkpoint names one more file.
+    /// Makes a new journal (write-ahead log) file available for writes, after it has been listed in the journal's
+    /// checkpoint.
     pub(super) fn add_file(&mut self) {
         self.files += 1;
     }
 
-    /// Logs with unsettled groups in a turn before this one have to be settled now.
+    /// Returns the sequence number below which journal files should be freed. Logs whose batches are durable only in
+    /// those files must sync their segments now.
     pub(super) fn due_before(&self) -> u64 {
         (self.next.file_seq + 2).saturating_sub(SETTLE_FILES)
     }
 
-    /// The turn and the first frame that the checkpoint can move on to, if `needed` is the oldest turn with unsettled
-    /// groups.
+    /// Determines how far the start of the journal (write-ahead log) can advance, which frees the files before it.
+    /// `needed` is the oldest file with batches that are not yet synced in their segment. Returns the sequence numbers
+    /// of the new first file and of its first write, or `None` if no file can be freed.
     pub(super) fn later_start(&self, needed: Option<u64>) -> Option<(u64, u64)> {
         let file_seq = needed.unwrap_or(u64::MAX).min(self.next.file_seq);
         (file_seq > self.first_file_seq).then(|| (file_seq, self.first_frames[file_of(file_seq)]))
     }
 
-    /// The checkpoint needs no turn before `file_seq`.
+    /// Frees the journal (write-ahead log) files before sequence number `file_seq` for reuse. The journal's checkpoint
+    /// must already say that replay starts at that file.
     pub(super) fn start_at(&mut self, file_seq: u64) {
         self.first_file_seq = file_seq;
     }
 
-    /// Whether files have to be created or freed.
+    /// Whether journal (write-ahead log) files have to be created, or freed for reuse.
     pub(super) fn needs_maintenance(&self) -> bool {
         self.files_in_use() >= SETTLE_FILES || self.missing_file(false).is_some()
     }
@@ -121,7 +130,7 @@ impl Ring {
 mod tests {
     use super::*;
 
-    /// A file is written again only after the checkpoint has moved past it, and no file before it exists.
+    /// A file is reused only after the checkpoint has moved past it, and is never used before it has been created.
     #[test]
     fn files_are_used_in_turn() {
         let mut ring = Ring::new(10);

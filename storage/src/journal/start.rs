@@ -1,4 +1,4 @@
-//! Opening the journal, and replaying it for all logs or for one.
+//! Opens the journal at startup, and replays it for all logs or for a single log.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -18,15 +18,15 @@ use crate::files::partition_metadata::partition_of;
 use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 
-/// The most threads that sync segments after a replay.
+/// The maximum number of threads that sync segments after the journal is replayed at startup.
 const SYNC_THREADS_MAX: usize = 8;
-/// The fewest segments that get a thread of their own.
+/// The minimum number of segments for each sync thread.
 const SEGMENTS_PER_THREAD: usize = 16;
 
-/// Adds to the error of a damaged journal what the operator can do.
+/// Appends repair advice for the operator to the error about a damaged journal.
 fn with_advice(error: Error, root: &Path) -> Error {
     let Error::Corrupt { path, position, reason } = error else { return error };
-    let advice = "Any partition may lack its last records. To go on with what is left: tidegate log repair";
+    let advice = "Any partition may lack its last records. To keep the remaining data, run: tidegate log repair";
     Error::Corrupt { path, position, reason: format!("{reason}.\n  {advice} {}", root.display()) }
 }
 
@@ -70,8 +70,9 @@ impl Journal {
         }
     }
 
-    /// Settles the logs in `root`, before any is opened. Returns the offsets below which their records are synced. A
-    /// log that cannot take its groups stays unsettled: [`Journal::replay_log`] tries again.
+    /// Replays the journal into the logs in `root` and syncs them, before any log is opened. Returns for each log the
+    /// offset below which its records are synced. If the replay fails for a log, the journal keeps that log's records,
+    /// and [`Journal::replay_log`] tries again.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if frames are lost; [`Error::Io`] if the journal cannot be read.
@@ -102,7 +103,7 @@ impl Journal {
                     completed += usize::from(target.first_missing.is_some());
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a log has not taken its records from the journal, which keeps them")
+                    tracing::warn!(%error, "could not replay the journal into a log; the journal keeps its records")
                 }
             }
             state.logs.insert(log, JournaledLog { directory, unsettled: target.err().map(|_| 0) });
@@ -111,17 +112,18 @@ impl Journal {
         Ok(ends)
     }
 
-    /// Empties a journal whose logs are settled. If that fails, the maintenance tries again.
+    /// Empties the journal after a replay, if all its batches are now synced in their segments. If that fails, journal
+    /// maintenance retries later.
     pub(crate) fn finish_replay(&self) {
         if let Err(error) = self.empty_if_settled() {
-            tracing::warn!(%error, "the journal was not emptied");
+            tracing::warn!(%error, "the journal was not emptied after its replay; the node will retry");
         }
     }
 
-    /// Settles a log that is not open.
+    /// Replays the journal into one log that is not open, and syncs the log.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if its groups are damaged or do not fit the log; [`Error::Io`].
+    /// [`Error::Corrupt`] if its batches in the journal are damaged or do not fit the log; [`Error::Io`].
     pub(crate) fn replay_log(&self, log: LogKey, directory: &Path) -> Result<(), Error> {
         if let Some(target) = self.replay_into(log, self.target(directory)?)? {
             self.sync(&target)?;
@@ -131,13 +133,14 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the groups of one log into a file, without a sync. `None` if the log has no groups.
+    /// Writes one log's batches from the journal into the file `target`, without syncing it. Returns `None` if the
+    /// journal has no batches of that log.
     ///
     /// # Errors
-    /// As [`Journal::replay_log`].
+    /// Same as [`Journal::replay_log`].
     pub(crate) fn replay_into(&self, log: LogKey, target: Target) -> Result<Option<Target>, Error> {
-        // No file is freed meanwhile. Frames that are written meanwhile may seem to follow lost ones; they have no
-        // groups of this log.
+        // The lock keeps files from being freed during the read. Frames that are written concurrently may appear to
+        // follow lost frames, which is harmless because they contain no groups of this log.
         let checkpoint = self.checkpoint.lock();
         let mut target = Some(target);
         let mut open = |key| target.take_if(|_| key == log).map(Ok);

@@ -1,4 +1,5 @@
-//! What the journal knows in memory: whether it takes frames, and which logs need which of them. It does no I/O.
+//! The in-memory state of the journal (write-ahead log): whether it accepts writes, and which logs have batches that
+//! are durable only in the journal. This module does no I/O.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -11,33 +12,33 @@ use super::ring::Ring;
 use crate::Error;
 use crate::io::File;
 
-/// Whether the journal takes frames.
+/// The lifecycle state of the journal (write-ahead log), which decides whether it accepts writes.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// The checkpoint names no frame. The journal opens when it has its first file.
+    /// The journal has nothing to replay. It starts to accept writes once its first file has been created.
     Empty,
     Open(OpenJournal),
-    /// The journal has frames and takes no more: they are those of an earlier process, or a write has failed. It is
-    /// emptied when all logs are settled.
+    /// The journal contains data but accepts no writes, because the data is from an earlier process or a write has
+    /// failed. It is emptied once all its batches are synced in their segments.
     Closed,
 }
 
-/// A journal that takes frames.
+/// The state of the journal (write-ahead log) while it accepts writes.
 #[derive(Debug)]
 pub(super) struct OpenJournal {
     pub(super) id: Uuid,
     pub(super) ring: Ring,
     pub(super) files: Vec<Arc<dyn File>>,
-    /// The last frame has found no room.
+    /// Whether the latest journal write was rejected for lack of space.
     pub(super) is_full: bool,
 }
 
-/// A log that has groups in the journal.
+/// A partition log that has batches in the journal (write-ahead log).
 #[derive(Debug)]
 pub(super) struct JournaledLog {
-    /// `None` if no directory was found for it.
+    /// The log's directory; `None` if it was not found.
     pub(super) directory: Option<PathBuf>,
-    /// The turn of its oldest group that is not settled.
+    /// The sequence number of the oldest journal file with batches that are not yet synced in the log's segment.
     pub(super) unsettled: Option<u64>,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct JournaledLog {
 pub(super) struct State {
     pub(super) phase: Phase,
     pub(super) logs: HashMap<LogKey, JournaledLog>,
-    /// Why the journal was closed, until this is reported.
+    /// The write error that closed the journal. It is kept until journal maintenance reports it.
     pub(super) failure: Option<Error>,
 }
 
@@ -69,12 +70,12 @@ impl State {
         }
     }
 
-    /// The oldest turn with a group that is not settled.
+    /// The sequence number of the oldest journal file with batches that are not yet synced in their segment.
     pub(super) fn needed_file_seq(&self) -> Option<u64> {
         self.logs.values().filter_map(|log| log.unsettled).min()
     }
 
-    /// The logs that have to be settled now, in order.
+    /// The logs that must sync their segments now to free journal space, in order.
     pub(super) fn due(&self) -> Vec<LogKey> {
         let before = if let Phase::Open(open) = &self.phase { open.ring.due_before() } else { u64::MAX };
         let mut due: Vec<_> = self
@@ -86,7 +87,7 @@ impl State {
         due.into_iter().map(|(_, key)| key).collect()
     }
 
-    /// The first frame that can have a log's next group. A closed journal gets no more frames.
+    /// The sequence number of the next frame (journal write), or `u64::MAX` if the journal is not open for writing.
     pub(super) fn next_frame(&self) -> u64 {
         if let Phase::Open(open) = &self.phase { open.ring.next_number() } else { u64::MAX }
     }

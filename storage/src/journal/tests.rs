@@ -1,4 +1,4 @@
-//! Tests of the formats. `log::tests::journal` and the histories test the journal with logs.
+//! Tests of the journal's file formats. `log::tests::journal` and `history` test the journal together with logs.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ fn frame() -> (Vec<u8>, [Entry; 2]) {
     (bytes, entries)
 }
 
-/// The entries of the groups that are whole; `None` if the bytes are no frame.
+/// The entries of the intact groups; `None` if the bytes are not a frame.
 fn read(bytes: &[u8], id: Uuid) -> Option<Vec<Entry>> {
     let groups = Head::parse(bytes.first_chunk()?, id)?.groups(bytes)?;
     Some(groups.iter().filter(|group| group.is_whole()).map(|group| group.entry).collect())
@@ -71,7 +71,7 @@ fn damage_to_a_frame_is_detected() {
     }
 }
 
-/// A checkpoint survives writing and reading; one that was cut or has a wrong bit is refused.
+/// A checkpoint survives writing and reading; one that was truncated or has a wrong bit is rejected.
 #[test]
 fn a_damaged_checkpoint_is_refused() {
     let disk = Faulty::new();

@@ -1,7 +1,7 @@
-//! The keys of the store. The first byte is the kind of the entry.
+//! The key layout of the RocksDB metadata store. The first byte of a key identifies the kind of entry.
 //!
-//! These bytes are on disk: they never change, and are never used for another kind. Numbers in keys are big-endian, so
-//! entries are ordered by them.
+//! These bytes are stored on disk, so they must never change or be reused for another kind. Numbers in keys are
+//! big-endian, so that entries sort in numeric order.
 //!
 //! | kind | rest of the key | value |
 //! |---|---|---|
@@ -18,13 +18,13 @@
 //! | 11 snapshot data | – | opaque |
 //! | 12 metadata: producer | name (UTF-8, not empty) | opaque |
 //! | 13 metadata: account | name (opaque, not empty) | opaque |
-//! | 14 stamps | – | opaque |
+//! | 14 store generations | – | opaque |
 //! | 15 metadata: queue | name (UTF-8, not empty) | opaque |
 
 use tidegate_types::{NodeId, TopicId};
 use uuid::Uuid;
 
-/// The kind of an entry.
+/// The kind of an entry in the RocksDB store, which is encoded in the first byte of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum KeyKind {
@@ -46,23 +46,23 @@ pub(super) enum KeyKind {
 }
 
 impl KeyKind {
-    /// The first byte of the key.
+    /// The byte with which all RocksDB keys of this kind start.
     pub(super) const fn ordinal(self) -> u8 {
         self as u8
     }
 
-    /// The key of a kind with only one entry.
+    /// The complete RocksDB key for a kind that has only one entry, such as the Raft vote.
     pub(super) const fn only(self) -> [u8; 1] {
         [self.ordinal()]
     }
 }
 
-/// The key of a log entry.
+/// The RocksDB key of the Raft log entry with this index.
 pub(super) fn log_entry(index: u64) -> [u8; 9] {
     numbered(KeyKind::LogEntry, index)
 }
 
-/// The index in a log entry's key; `None` if it is not one.
+/// Extracts the Raft log index from a RocksDB key; `None` if the key is not a log entry's.
 pub(super) fn log_index(key: &[u8]) -> Option<u64> {
     match key.split_first() {
         Some((kind, index)) if *kind == KeyKind::LogEntry.ordinal() => Some(u64::from_be_bytes(index.try_into().ok()?)),
@@ -70,9 +70,9 @@ pub(super) fn log_index(key: &[u8]) -> Option<u64> {
     }
 }
 
-/// The first key after all log entries.
+/// The exclusive upper bound of the RocksDB keys of Raft log entries.
 pub(super) const LOG_END: [u8; 1] = [KeyKind::LogEntry.ordinal() + 1];
-/// The ranges of keys of the metadata. Each range has its first key and the first key after it.
+/// The key ranges that hold metadata, each as an inclusive start and an exclusive end.
 pub(super) const METADATA: [([u8; 1], [u8; 1]); 3] = [
     ([KeyKind::MetadataCluster.ordinal()], [KeyKind::MetadataTopic.ordinal() + 1]),
     ([KeyKind::MetadataProducer.ordinal()], [KeyKind::MetadataAccount.ordinal() + 1]),
@@ -82,20 +82,20 @@ pub(super) const METADATA: [([u8; 1], [u8; 1]); 3] = [
 const _: () = assert!(KeyKind::MetadataCluster.ordinal() < KeyKind::MetadataNode.ordinal());
 const _: () = assert!(KeyKind::MetadataNode.ordinal() < KeyKind::MetadataTopic.ordinal());
 
-/// A key of the metadata.
+/// The key under which one object of the cluster metadata is stored in RocksDB.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetadataKey {
-    /// The cluster's own entry.
+    /// The key of the cluster-wide metadata.
     Cluster,
-    /// A node.
+    /// The key of a node's metadata.
     Node(NodeId),
-    /// A topic and its partitions.
+    /// The key of the metadata of a topic and its partitions.
     Topic(TopicId),
-    /// A producer name.
+    /// The key of a named producer's metadata.
     Producer(String),
-    /// A user, a token, some ACLs or a quota.
+    /// The key of a security entry: a user, a token, a set of ACLs or a quota.
     Account(Vec<u8>),
-    /// The definition of a queue.
+    /// The key of a queue's definition.
     Queue(String),
 }
 
@@ -111,7 +111,7 @@ impl MetadataKey {
         }
     }
 
-    /// `None` if `key` does not belong to the metadata.
+    /// Decodes a RocksDB key; `None` if it is not a key of the cluster metadata.
     pub(super) fn decode(key: &[u8]) -> Option<Self> {
         let (kind, rest) = key.split_first()?;
         let name = || std::str::from_utf8(rest).ok().filter(|name| !name.is_empty()).map(str::to_owned);

@@ -1,4 +1,5 @@
-//! The applied metadata. Each object has its own key, so a change writes only the changed objects.
+//! Stores the cluster metadata that results from applying the Raft log. Each object has its own key, so a change writes
+//! only the affected objects.
 
 use rocksdb::WriteBatch;
 
@@ -7,14 +8,14 @@ use super::snapshot::StoredSnapshot;
 use super::{KvStore, Sync, snapshot};
 use crate::Error;
 
-/// The changes of one or more applied log entries. They are written together or not at all.
+/// The metadata changes that result from applying one or more Raft log entries. They are written atomically.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MetadataBatch {
-    /// New values.
+    /// The metadata entries to insert or overwrite.
     pub puts: Vec<(MetadataKey, Vec<u8>)>,
-    /// Removed keys.
+    /// The keys of the metadata entries to delete.
     pub deletes: Vec<MetadataKey>,
-    /// The position up to which the log is applied.
+    /// The encoded position of the last Raft log entry that these changes include.
     pub applied: Vec<u8>,
 }
 
@@ -31,10 +32,10 @@ impl MetadataBatch {
 }
 
 impl KvStore {
-    /// Writes changes: first the removed keys, then the new values.
+    /// Applies a batch of changes: first the deletes, then the puts.
     ///
-    /// Does not wait for the disk. After a crash, the log still has the entries with these changes, because it is
-    /// purged only by a later write. They are then applied again.
+    /// The write is not synced. If a crash loses it, the changes are applied again from the Raft log, which still has
+    /// them because only a later write can purge them.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -44,8 +45,8 @@ impl KvStore {
         self.write(batch, Sync::Later)
     }
 
-    /// Replaces all metadata with `state`, and the stored snapshot with `from`, in one synced write. The log does not
-    /// have the entries in between.
+    /// Replaces all metadata with `state`, and the stored snapshot with `from`, in one write. The write is synced,
+    /// because the Raft log lacks the entries that lead from the old state to the new one.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -60,7 +61,7 @@ impl KvStore {
         self.write(batch, Sync::Wait)
     }
 
-    /// The position up to which the log is applied; `None` if no entry was ever applied.
+    /// The position up to which the Raft log has been applied to the metadata; `None` if no entry was ever applied.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -77,7 +78,7 @@ impl KvStore {
         for (first, end) in keys::METADATA {
             self.scan(&first, &end, |key, value| {
                 let key = MetadataKey::decode(key)
-                    .ok_or_else(|| self.corrupt(format!("{key:?} is no key of the metadata")))?;
+                    .ok_or_else(|| self.corrupt(format!("{key:?} is not a valid metadata key")))?;
                 records.push((key, value.to_vec()));
                 Ok(true)
             })?;

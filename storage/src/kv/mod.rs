@@ -1,4 +1,5 @@
-//! Small keyed state in RocksDB: the Raft log, the vote, the metadata and its snapshot. Records are never stored here.
+//! The RocksDB store for the Raft log, the vote, the cluster metadata and its snapshot. Topic records are never stored
+//! here.
 //!
 //! When a synced write returns, it survives a crash. All writes share one write-ahead log, so if a write survives, all
 //! earlier ones do too. This crate stores bytes; the crate `cluster` defines their meaning.
@@ -34,18 +35,19 @@ pub use raft_log::LogRecord;
 pub use snapshot::StoredSnapshot;
 
 const FORMAT_VERSION: u8 = 1;
-/// Memory for entries that are not in a table file yet. RocksDB uses at most two such buffers.
+/// The size of a RocksDB memtable, which buffers writes until they are flushed to a table file. RocksDB uses at most
+/// two.
 const WRITE_BUFFER_BYTES: usize = 2 << 20;
-/// Memory for blocks that were read. The crate `cluster` has the metadata in memory already.
+/// The size of RocksDB's block cache. It is small because the `cluster` crate already keeps the metadata in memory.
 const BLOCK_CACHE_BYTES: usize = 1 << 20;
 
-/// An open store. Calls block; writes that sync wait for the disk.
+/// The RocksDB store for the Raft log and the cluster metadata. Its methods block, and synced writes wait for the disk.
 #[derive(Debug)]
 pub struct KvStore {
     path: PathBuf,
     store_id: Uuid,
     node_id: NodeId,
-    /// `None` after [`KvStore::close`], which is the only writer of the lock.
+    /// The open database. `None` after [`KvStore::close`], which is the only method that takes the write lock.
     db: RwLock<Option<DB>>,
     /// Held while the stored snapshot is compared and replaced.
     snapshot_lock: Mutex<()>,
@@ -77,7 +79,7 @@ impl KvStore {
         self.store_id
     }
 
-    /// Gives the store another id. Nodes that know the former one take it for another store.
+    /// Changes the metadata store's id, so that nodes which know the old id treat the store as replaced.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -102,7 +104,7 @@ impl KvStore {
         let guard = self.db.read();
         match guard.as_ref() {
             Some(db) => work(db),
-            None => Err(Error::Kv("it is closed".to_owned())),
+            None => Err(Error::Kv("the store is closed".to_owned())),
         }
     }
 
@@ -144,9 +146,9 @@ impl KvStore {
 /// Whether a write waits for the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sync {
-    /// The write waits. It and all earlier writes survive a crash.
+    /// The write waits until it is synced to disk, so it and all earlier writes survive a crash.
     Wait,
-    /// The write does not wait. If the machine crashes, it may be lost together with all later ones.
+    /// The write does not wait for a disk sync. If the machine crashes, it may be lost together with all later ones.
     Later,
 }
 
@@ -175,18 +177,18 @@ fn options() -> Options {
 
 fn check_identity(path: &Path, identity: &[u8], node_id: NodeId) -> Result<Uuid, Error> {
     let Some((version, rest)) = identity.split_first() else {
-        return Err(corrupt(path, "its identity is empty".to_owned()));
+        return Err(corrupt(path, "the store's identity entry is empty".to_owned()));
     };
     if *version != FORMAT_VERSION {
-        let reason = format!("its metadata is of version {version}; this program reads version {FORMAT_VERSION}");
+        let reason = format!("its metadata has format version {version}; this program reads version {FORMAT_VERSION}");
         return Err(Error::Directory { path: path.to_owned(), reason });
     }
     let (Some(store_id), Some(owner)) = (rest.first_chunk::<16>(), rest.last_chunk::<8>()) else {
-        return Err(corrupt(path, "its identity is too short".to_owned()));
+        return Err(corrupt(path, "the store's identity entry is too short".to_owned()));
     };
     let owner = NodeId::new(u64::from_be_bytes(*owner));
     if rest.len() != 16 + 8 {
-        return Err(corrupt(path, format!("its identity has {} bytes, not 25", identity.len())));
+        return Err(corrupt(path, format!("the store's identity entry has {} bytes, not 25", identity.len())));
     }
     if owner != node_id {
         let reason = format!(
@@ -202,7 +204,7 @@ fn create_identity(db: &DB, path: &Path, node_id: NodeId, store_id: Uuid) -> Res
     let mut iterator = db.raw_iterator();
     iterator.seek_to_first();
     if iterator.valid() {
-        return Err(corrupt(path, "its identity is missing".to_owned()));
+        return Err(corrupt(path, "the store's identity is missing".to_owned()));
     }
     iterator.status().map_err(|error| kv_error(path, &error))?;
     drop(iterator);
@@ -300,7 +302,7 @@ mod tests {
         assert!(KvStore::open(&path, NODE, ID).is_ok());
     }
 
-    /// A store with an unknown version or a lost id is refused.
+    /// A store with an unknown version or a lost id is rejected.
     #[test]
     fn what_cannot_be_read_is_refused() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The Raft log: entries, vote, committed and purged positions.
+//! Stores the Raft log: its entries, the vote, and the committed and purged positions.
 //!
 //! ```text
 //!   last purged │ first entry … last entry │      without gaps
@@ -12,20 +12,19 @@ use super::keys::{self, KeyKind};
 use super::{KvStore, Sync, kv_error};
 use crate::Error;
 
-/// A log entry.
+/// An entry of the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogRecord {
-    /// The entry's index.
     pub index: u64,
-    /// The entry, as `cluster` has encoded it.
+    /// The serialized Raft entry. Only the `cluster` crate interprets these bytes.
     pub value: Vec<u8>,
 }
 
 impl KvStore {
-    /// Appends entries and waits for the disk.
+    /// Appends entries to the Raft log, and syncs them to disk.
     ///
     /// # Errors
-    /// [`Error::Kv`]. The entries may then be on the disk or not, until the store is opened again.
+    /// [`Error::Kv`]. Whether the entries reached the disk is then unknown until the store is reopened.
     pub fn append_entries(&self, entries: &[LogRecord]) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         for entry in entries {
@@ -34,7 +33,8 @@ impl KvStore {
         self.write(batch, Sync::Wait)
     }
 
-    /// The entries with an index in `range`: at most `bytes_max` bytes, but at least one entry if there is any.
+    /// Reads the Raft log entries with an index in `range`: at most `bytes_max` bytes, but at least one entry if there
+    /// is any.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -52,7 +52,7 @@ impl KvStore {
         Ok(entries)
     }
 
-    /// The last entry.
+    /// Reads the last entry of the Raft log, if there is one.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -68,8 +68,8 @@ impl KvStore {
         })
     }
 
-    /// Removes all entries from `first` on and waits for the disk. If removed entries came back after a crash, they
-    /// would contradict later ones.
+    /// Removes all Raft log entries from index `first` on, and syncs the change to disk. If removed entries came back
+    /// after a crash, they would contradict later ones.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -79,7 +79,7 @@ impl KvStore {
         self.write(batch, Sync::Wait)
     }
 
-    /// Removes all entries up to and including `last`, and saves `last_purged` in the same write.
+    /// Removes all Raft log entries up to and including `last`, and saves `last_purged` in the same write.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -94,7 +94,7 @@ impl KvStore {
         self.write(batch, Sync::Wait)
     }
 
-    /// The value that [`KvStore::purge_entries`] has saved.
+    /// Reads the position of the last purged Raft log entry, which [`KvStore::purge_entries`] saved.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -102,7 +102,7 @@ impl KvStore {
         self.get(&KeyKind::LastPurged.only())
     }
 
-    /// Saves the vote and waits for the disk. A node that forgets its vote could vote twice.
+    /// Saves the Raft vote, and syncs it to disk. A node that forgets its vote could vote twice.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -112,7 +112,7 @@ impl KvStore {
         self.write(batch, Sync::Wait)
     }
 
-    /// The vote.
+    /// Reads the saved Raft vote.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -120,7 +120,8 @@ impl KvStore {
         self.get(&KeyKind::Vote.only())
     }
 
-    /// Saves the stamps that tell an older copy of a store from a current one, and waits for the disk.
+    /// Saves the store generations and waits for the disk. These counters reveal a store that was restored from an
+    /// older copy.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -130,7 +131,7 @@ impl KvStore {
         self.write(batch, Sync::Wait)
     }
 
-    /// The stamps.
+    /// Reads the store generations: counters that reveal a store that was restored from an older copy.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -138,8 +139,8 @@ impl KvStore {
         self.get(&KeyKind::StoreGenerations.only())
     }
 
-    /// Saves the committed position, or removes it. It only makes the next start faster, so this does not wait for the
-    /// disk.
+    /// Saves the position of the last committed Raft entry, or removes it if `committed` is `None`. It only makes the
+    /// next startup faster, so this does not wait for the disk.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -152,7 +153,7 @@ impl KvStore {
         self.write(batch, Sync::Later)
     }
 
-    /// The value that [`KvStore::save_committed`] has saved.
+    /// Reads the position of the last committed Raft entry, which [`KvStore::save_committed`] saved.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -160,14 +161,14 @@ impl KvStore {
         self.get(&KeyKind::Committed.only())
     }
 
-    /// Refuses a log with gaps. Raft assumes that all entries before the last one exist.
+    /// Rejects a Raft log with gaps. Raft assumes that all entries before the last one exist.
     pub(super) fn check_log_is_contiguous(&self) -> Result<(), Error> {
         let mut previous: Option<u64> = None;
         self.scan(&KeyKind::LogEntry.only(), &keys::LOG_END, |key, _| {
             let index = self.index_of(key)?;
             match previous {
                 Some(before) if before.checked_add(1) != Some(index) => {
-                    Err(self.corrupt(format!("the Raft log goes from entry {before} to entry {index}")))
+                    Err(self.corrupt(format!("the Raft log skips from entry {before} to entry {index}")))
                 }
                 _ => {
                     previous = Some(index);
@@ -178,7 +179,7 @@ impl KvStore {
     }
 
     fn index_of(&self, key: &[u8]) -> Result<u64, Error> {
-        keys::log_index(key).ok_or_else(|| self.corrupt(format!("{key:?} is no key of a log entry")))
+        keys::log_index(key).ok_or_else(|| self.corrupt(format!("{key:?} is not a valid Raft log key")))
     }
 }
 
@@ -201,7 +202,7 @@ mod tests {
         entries.iter().map(|entry| entry.index).collect()
     }
 
-    /// Truncating and purging remove exactly the given entries, also after the store is opened again.
+    /// Truncating and purging remove exactly the given entries, even after the store is opened again.
     #[test]
     fn the_log_is_cut_where_it_is_told() {
         let directory = tempfile::tempdir().unwrap();
@@ -232,7 +233,7 @@ mod tests {
         assert_eq!(indexes(&store.read_entries(2..9, 3 * "entry 2".len()).unwrap()), [2, 3, 4]);
     }
 
-    /// Vote and committed position are read as they were written, also after the store is opened again.
+    /// Vote and committed position are read as they were written, even after the store is opened again.
     #[test]
     fn what_raft_must_remember_is_remembered() {
         let directory = tempfile::tempdir().unwrap();
@@ -249,7 +250,7 @@ mod tests {
         assert_eq!(store.committed().unwrap(), None);
     }
 
-    /// A log with a gap is refused when it is opened.
+    /// A log with a gap is rejected when it is opened.
     #[test]
     fn a_hole_is_refused() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,4 @@
-//! Snapshots of the metadata, which are sent to nodes that need purged log entries. The store keeps only the newest
-//! one.
+//! Stores the latest metadata snapshot. It is sent to nodes that need Raft log entries that have already been purged.
 
 use rocksdb::WriteBatch;
 
@@ -7,14 +6,13 @@ use super::keys::KeyKind;
 use super::{KvStore, Sync};
 use crate::Error;
 
-/// A stored snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSnapshot {
-    /// The index after the last entry in the snapshot; 0 if it contains none.
+    /// The Raft log index after the last entry included in the snapshot; 0 if it contains none.
     pub end_index: u64,
-    /// Identifies the snapshot.
+    /// The serialized header that identifies the snapshot. Only the `cluster` crate interprets it.
     pub header: Vec<u8>,
-    /// The metadata.
+    /// The serialized cluster metadata.
     pub data: Vec<u8>,
 }
 
@@ -25,10 +23,11 @@ pub(super) fn put(batch: &mut WriteBatch, snapshot: &StoredSnapshot) {
 }
 
 impl KvStore {
-    /// Replaces the stored snapshot. Returns false if the stored one is newer: a newer snapshot may arrive while one is
-    /// built.
+    /// Replaces the stored snapshot. Returns false if the stored snapshot is newer, which can happen when one is
+    /// received while `snapshot` is being built.
     ///
-    /// Does not wait for the disk, because the log entries in the snapshot are purged only by a later write.
+    /// The write is not synced. If a crash loses it, any later purge of the Raft log is lost too, so the entries that
+    /// the snapshot covers still exist.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
@@ -75,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    /// Only the newest snapshot is kept, also if an older one is finished later.
+    /// Only the newest snapshot is kept, even if an older one is finished later.
     #[test]
     fn the_newest_snapshot_is_kept() {
         let directory = tempfile::tempdir().unwrap();

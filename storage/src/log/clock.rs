@@ -1,4 +1,4 @@
-//! The time of a log: when appends arrive, and how a jump of the wall clock changes earlier arrivals. See
+//! Sets the arrival time of a log's appends, and adjusts earlier arrival times when the wall clock jumps. See
 //! [`crate::segment::arrivals`].
 
 use tidegate_types::Moment;
@@ -6,7 +6,8 @@ use tidegate_types::Moment;
 use super::PartitionLog;
 
 impl PartitionLog {
-    /// Sets the log's time. Later appends arrive at `now`.
+    /// Tells the log the current time. Subsequent appends get `now` as their arrival time, from which retention
+    /// measures their age.
     pub(super) fn set_time(&mut self, now: Moment) {
         self.now = now;
         let Some(change) = self.shared.clock.tell(now) else { return };
@@ -18,7 +19,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the arrivals after a jump of the wall clock. Otherwise the next start would use the old ones.
+    /// Saves the segments' append times that were adjusted after a wall clock jump, so that the next startup does not
+    /// use stale ones.
     pub(super) fn save_arrivals(&mut self) {
         if !self.shared.clock.take_unsaved() {
             return;

@@ -1,4 +1,4 @@
-//! The configs that a log takes from its topic.
+//! The settings of a log, derived from its topic's configs.
 
 use tidegate_types::TopicConfig;
 use tidegate_types::topic_config::Durability;
@@ -8,19 +8,19 @@ use crate::producer_state::IdempotencyConfig;
 /// The configs of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogConfig {
-    /// A new segment begins before an append that would make the current one larger than this.
+    /// The log rolls before an append that would make the active segment larger than this.
     pub segment_bytes: u64,
-    /// A new segment begins before an append that comes more than this time, in ms, after the first append to the
-    /// current one.
+    /// The log rolls before an append that arrives more than this many ms after the active segment's first append.
     pub segment_ms: u64,
-    /// A new segment begins when one of the current one's indexes has this many bytes.
+    /// The log rolls when one of the active segment's indexes reaches this size.
     pub index_bytes: u64,
-    /// Bytes between two index entries.
+    /// `index.interval.bytes`: the bytes of log data between two entries of the offset index.
     pub index_interval_bytes: u64,
     /// Whether each append is synced before the next.
     pub syncs_each_append: bool,
-    /// Whether small appends may be copied to the journal, which keeps them until it needs the space. A topic that has
-    /// a deadline for its compaction must leave no such copies.
+    /// Whether small appends may be made durable through the journal (write-ahead log). False for a topic with a
+    /// compaction deadline (`max.compaction.lag.ms`), because the journal could keep a copy of a record after
+    /// compaction has removed it.
     pub uses_journal: bool,
     /// How long idempotency keys are remembered.
     pub keys: IdempotencyConfig,
@@ -28,7 +28,7 @@ pub struct LogConfig {
 
 impl From<&TopicConfig> for LogConfig {
     fn from(config: &TopicConfig) -> Self {
-        // The active segment is never compacted, so it ends when its oldest record is due for compaction.
+        // The active segment is never compacted, so it must roll when its oldest record is due for compaction.
         let compaction_ms =
             if config.cleanup_policy.compact { config.compaction_lag_ms_max.unsigned_abs() } else { u64::MAX };
         Self {

@@ -1,4 +1,4 @@
-//! A sync that runs on another thread while the log takes the next appends.
+//! Detached syncs, which sync the active segment on another thread while the log accepts further appends.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::segment::disk::Disk;
 use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 use crate::segment::{SegmentEnd, SyncGate};
 
-/// The syncs of a log's active segment that one thread has to run.
+/// A job that syncs a log's active segment in the background. The thread that receives it must run it.
 #[derive(Debug)]
 #[must_use = "the log waits for this sync"]
 pub(crate) struct DetachedSync {
@@ -22,7 +22,8 @@ pub(crate) struct DetachedSync {
 }
 
 impl DetachedSync {
-    /// Syncs until no more appends ask for it. After each sync `on_end` gets its duration, or `None` if it has failed.
+    /// Syncs repeatedly until no sync request is pending. After each sync, calls `on_end` with its duration, or with
+    /// `None` if it failed.
     pub(crate) fn run(self, mut on_end: impl FnMut(Option<Duration>)) {
         loop {
             let start = Instant::now();
@@ -39,16 +40,18 @@ impl DetachedSync {
 }
 
 impl PartitionLog {
-    /// Whether [`PartitionLog::detach_sync`] can be used. An entry in the manifest needs a log that is synced up to its
-    /// end.
+    /// Whether the next sync can run in the background, with [`PartitionLog::detach_sync`]. The log must be writable
+    /// and have unsynced records. In addition, no update of `segment-checkpoint` (the list of synced segments) may be
+    /// due, because that requires a fully synced log. An update is due for the log's first records and after every 64
+    /// MiB.
     pub(crate) fn can_detach_sync(&self) -> bool {
         let is_plain =
             self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
         self.is_writable() && self.synced_end < self.log_end && is_plain && !self.has_unsaved_first_records()
     }
 
-    /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not ended yet, and will cover
-    /// them.
+    /// Requests a background sync of all appended records. Returns `None` if an earlier [`DetachedSync`] is still
+    /// running and will cover them.
     pub(crate) fn detach_sync(&mut self) -> Option<DetachedSync> {
         let active = self.active.as_ref()?;
         self.detached_end = Some(self.log_end);
@@ -58,15 +61,15 @@ impl PartitionLog {
         is_new.then(|| DetachedSync { disk: self.disk.clone(), directory: self.directory.clone(), segment, gate })
     }
 
-    /// Whether a detached sync will make all records durable.
+    /// Whether a pending background sync covers all records appended so far.
     pub fn is_syncing(&self) -> bool {
         self.is_writable() && self.detached_end == Some(self.log_end)
     }
 
-    /// Raises [`PartitionLog::synced_end`] by the detached syncs that have finished. Does not block.
+    /// Advances [`PartitionLog::synced_end`] to reflect the background syncs that have finished. Does not block.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] if one has failed.
+    /// [`Error::Poisoned`] if a background sync has failed.
     pub fn take_detached_syncs(&mut self) -> Result<(), Error> {
         let Some(active) = self.active.as_ref().filter(|_| self.detached_end.is_some() && self.is_writable()) else {
             return Ok(());
@@ -77,7 +80,7 @@ impl PartitionLog {
                 self.synced_bytes = end.bytes;
             }
             Ok(_) => {}
-            // The thread of the sync writes the marker.
+            // The thread that ran the sync writes the `sync-failed` marker.
             Err(source) => {
                 return Err(self.close_to_writes(&Error::Io {
                     action: "sync",
@@ -89,7 +92,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Recovery takes more unsynced bytes than those of the largest request for damage.
+    /// Syncs the log first if an append of `incoming_bytes` would leave more unsynced data than recovery tolerates. A
+    /// crash can tear all unsynced data, and recovery rejects the log as corrupt if the torn part exceeds
+    /// `UNSYNCED_BYTES_MAX`, which is about the size of the largest request.
     pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
         let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
         if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX {

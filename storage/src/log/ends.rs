@@ -1,4 +1,4 @@
-//! How far a log is written and synced, for the node's checkpoints.
+//! Publishes how far each log is written and synced, so that the node's checkpoints never get ahead of a log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::{Offset, TopicPartition};
 
-/// The ends of one log. The log updates them; they outlive it.
+/// The written and synced end offsets of one log. The log updates them, and they remain available after it is closed.
 ///
-/// The node collects the offsets for its checkpoints first and writes them later. In between the log may be truncated.
-/// The checkpoint must not get the old offset then, since the next start would refuse a log that ends before its
-/// recovery point. So each offset is bounded by these ends at the moment of writing.
+/// The node first collects the offsets for its checkpoints and writes them later, and the log may be truncated in
+/// between. The old offset must not be written then, because recovery rejects a log that ends before its recovery
+/// point. Each offset is therefore capped by these values when it is written.
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds {
     written: AtomicU64,
@@ -24,7 +24,7 @@ impl LogEnds {
         self.synced.store(synced.get(), Ordering::Release);
     }
 
-    /// The log's end, without a sync.
+    /// The log end offset, including records that are not synced.
     pub(crate) fn written(&self) -> Offset {
         Offset::new(self.written.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
     }
@@ -34,7 +34,7 @@ impl LogEnds {
     }
 }
 
-/// The ends of all logs that the node has opened.
+/// The end offsets of all logs that the node has opened.
 #[derive(Debug, Default)]
 pub(crate) struct AllLogEnds(Mutex<BTreeMap<TopicPartition, Arc<LogEnds>>>);
 
@@ -51,7 +51,8 @@ impl AllLogEnds {
         self.lock().retain(|tp, _| is_kept(tp));
     }
 
-    /// The given offsets, none above the `end` of its log at the moment when the iterator returns it.
+    /// Caps each offset that is about to be checkpointed at its log's current end, as `end` returns it, because the log
+    /// may have been truncated meanwhile. The end is read only when the iterator yields the offset.
     pub(crate) fn bounded<'a>(
         &self,
         offsets: &'a BTreeMap<TopicPartition, Offset>,

@@ -1,6 +1,7 @@
-//! What a log saves about its first records. A start must not take a log that has lost them for a new one.
+//! Saves two facts outside a log's segments: that it exists, and that it has had records. Recovery could otherwise
+//! mistake a log that lost its first records for a new log.
 //!
-//! | the start finds | what shows the loss | saved |
+//! | recovery finds | what shows the loss | saved |
 //! |---|---|---|
 //! | no segment | an entry in the checkpoint of high watermarks | before the first append |
 //! | an empty segment | the journal, and later the manifest or a recovery point | before its first sync returns |
@@ -11,7 +12,8 @@ use super::PartitionLog;
 use crate::Error;
 
 impl PartitionLog {
-    /// Writes nothing if [`crate::Store::note_logs`] has succeeded.
+    /// Records that the log exists by adding it to the high watermark checkpoint, so that recovery can tell a log that
+    /// lost its files from a new log. Writes nothing if [`crate::Store::note_logs`] has already done that.
     pub(super) fn save_existence(&mut self) -> Result<(), Error> {
         if !self.saved.existence {
             self.checkpoints.high_watermark.create()?;
@@ -20,16 +22,19 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Whether the next sync may have to write the manifest. A topic whose appends are not synced may lose its first
-    /// records anyway.
+    /// Whether the next sync may have to record in `segment-checkpoint` that the log is no longer empty, which lets
+    /// recovery detect the loss of the first records. Always false for a topic that does not sync each append, because
+    /// such a topic may lose them anyway.
     pub(super) fn has_unsaved_first_records(&self) -> bool {
         let is_first =
             self.active.as_ref().is_some_and(|active| active.shared().base == Offset::ZERO && active.bytes() > 0);
         is_first && self.config.syncs_each_append && self.active_entry.is_none() && !self.saved.records
     }
 
-    /// Adds the first segment to the manifest, unless the log has a recovery point. The log is synced up to its end.
-    /// The entry has no indexes, so a start still reads the segment.
+    /// Saves the fact that the log is no longer empty, by listing its first segment in `segment-checkpoint`. Recovery
+    /// can then detect the loss of the log's first records. Does nothing if a recovery point already shows that the log
+    /// had records. The log must be fully synced. The entry has no index checksums, so recovery still reads the
+    /// segment.
     pub(crate) fn save_first_records(&mut self) {
         let Some(active) = self.active.as_ref().filter(|_| self.has_unsaved_first_records()) else { return };
         self.saved.records = self.checkpoints.recovery_point.get() > Offset::ZERO;
@@ -40,7 +45,10 @@ impl PartitionLog {
         let entry = active.entry_without_checksums(self.log_end);
         if let Err(error) = self.write_manifest(Some(entry)) {
             self.active_entry = None;
-            tracing::warn!(%error, "the manifest lacks the first records; the next sync or checkpoint saves them");
+            tracing::warn!(
+                %error,
+                "could not add the first records to segment-checkpoint; will retry at the next sync or checkpoint"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A log's use of the [journal](crate::journal).
+//! Makes a log's small appends durable through the shared [journal](crate::journal) instead of syncing its segment.
 
 use tidegate_types::{LeaderEpoch, Offset};
 
@@ -11,15 +11,17 @@ impl PartitionLog {
         self.journal.key = Some(key);
     }
 
-    /// The log's name in the journal, if the journal may have records that are not synced in the segment.
+    /// Returns the log's id in the journal (write-ahead log) if the journal may have records that are not yet synced in
+    /// the log's segment.
     pub(super) fn unsettled_key(&self) -> Option<LogKey> {
         self.journal.key.filter(|_| self.journal.is_unsettled)
     }
 
-    /// Whether the journal can make `bytes` more bytes in the active segment durable.
+    /// Whether an append of `bytes` bytes can be made durable through the journal (write-ahead log) instead of by
+    /// syncing the segment.
     pub(super) fn fits_journal(&self, bytes: u64) -> bool {
         let is_contiguous = self.synced_end == self.log_end || !self.journal.staged.is_empty();
-        // An entry in the manifest needs a sync of the segment.
+        // When a manifest entry is due, the segment itself must be synced.
         let is_plain = |bytes_before: u64| bytes_before + bytes < self.recorded_bytes + MANIFEST_INTERVAL_BYTES;
         self.config.syncs_each_append
             && self.config.uses_journal
@@ -29,8 +31,8 @@ impl PartitionLog {
             && self.active.as_ref().is_some_and(|active| !active.has_unsynced_cut() && is_plain(active.bytes()))
     }
 
-    /// Whether an append of about `bytes` bytes up to the offset `end` needs one write into the page cache, and then
-    /// only the journal.
+    /// Whether an append of about `bytes` bytes that ends at offset `end` needs no I/O other than one write to the page
+    /// cache and a journal (write-ahead log) sync.
     pub fn is_quick_append(&self, bytes: u64, end: Offset, epoch: LeaderEpoch) -> bool {
         self.saved.existence
             && self.fits_journal(bytes)
@@ -38,7 +40,7 @@ impl PartitionLog {
             && !self.needs_roll(bytes, end)
     }
 
-    /// Whether the journal can make all unsynced records durable, and there are any.
+    /// Whether the log has unsynced records and the journal (write-ahead log) can make all of them durable.
     pub fn waits_for_journal(&self) -> bool {
         self.is_writable() && !self.journal.staged.is_empty()
     }
@@ -57,9 +59,9 @@ impl PartitionLog {
         Some(Group { entry, batches: &self.journal.staged, directory: &self.directory })
     }
 
-    /// Makes the appended records of logs of one data directory durable, with one sync of the journal for up to 4 MiB.
-    /// Returns the number of syncs. A log whose [`PartitionLog::synced_end`] is still below its end needs
-    /// [`PartitionLog::sync`].
+    /// Makes the appended records of `logs` durable, using one journal (write-ahead log) sync per 4 MiB. All logs must
+    /// be in the same data directory. Returns the number of syncs. If a log's [`PartitionLog::synced_end`] is still
+    /// below its end offset afterwards, call [`PartitionLog::sync`] on it.
     pub fn sync_in_journal<'a>(logs: impl IntoIterator<Item = &'a mut Self>) -> u32 {
         let mut logs: Vec<_> = logs.into_iter().filter(|log| log.group().is_some()).collect();
         logs.iter_mut().for_each(|log| log.journal.is_unsettled = true);
@@ -76,7 +78,7 @@ impl PartitionLog {
         syncs
     }
 
-    /// Notes that the active segment is synced.
+    /// Records that the active segment is synced, so that the log no longer needs its batches in the journal.
     pub(super) fn settled(&mut self) {
         if let Some(key) = self.unsettled_key() {
             self.disk.journal.settled(key);
@@ -84,7 +86,8 @@ impl PartitionLog {
         self.journal.is_unsettled = false;
     }
 
-    /// Makes sure that no replay writes the log's earlier groups. The log is settled.
+    /// Makes recovery ignore the batches that this log has in the journal (write-ahead log), so that it cannot bring
+    /// back truncated records. The active segment must be synced.
     ///
     /// # Errors
     /// [`Error::Io`].

@@ -1,10 +1,10 @@
-//! One partition's log on one disk. `&mut self` makes sure that it has one writer; any number of threads read it
-//! through [`LogReader`].
+//! The writer's side of a partition's log. Writes take `&mut self`, so there is only one writer; any number of threads
+//! can read through [`LogReader`].
 //!
-//! When an append returns, its batches are written: they survive the end of the process, but perhaps not of the
-//! machine. When [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] are on the disk, and so
-//! are the directory entries of their files. After [`PartitionLog::sync_in_journal`] the last of these records may be
-//! only in the journal.
+//! When an append returns, its batches are written: they survive a process crash, but not necessarily a machine crash.
+//! When [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] are on disk, and so are the
+//! directory entries of their files. After [`PartitionLog::sync_in_journal`], the latest of these records may be
+//! durable only in the journal.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -54,26 +54,26 @@ pub use retention::{ExpiredSegments, RetentionHold, RetentionPolicy};
 pub use trim::RemovedSegments;
 pub(crate) use trim::without_trimmed;
 
-/// What recovery has found. All of it is synced.
+/// The state of a log after recovery. All of its data is synced.
 pub(crate) struct Recovered {
     pub(crate) sealed: Vec<Arc<Segment>>,
     pub(crate) active: ActiveSegment,
-    /// The manifest's entries for the sealed segments.
+    /// The sealed segments' entries in `segment-checkpoint`, the file that lets recovery skip scanning synced data.
     pub(crate) manifest: Vec<ManifestEntry>,
-    /// The manifest's entry for the active segment.
+    /// The active segment's entry in `segment-checkpoint`, which describes its synced part.
     pub(crate) active_entry: Option<ManifestEntry>,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
 }
 
-/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is
-/// written.
+/// Caches which facts about the log are already saved in the checkpoints. Looking them up each time could block,
+/// because a checkpoint is locked while it is written.
 #[derive(Debug)]
 struct SavedState {
-    /// That the log exists.
+    /// Whether a checkpoint shows that the log exists.
     existence: bool,
-    /// That the log has had records.
+    /// Whether a checkpoint shows that the log has had records.
     records: bool,
 }
 
@@ -83,56 +83,60 @@ pub struct PartitionLog {
     disk: Disk,
     directory: PathBuf,
     config: LogConfig,
-    /// `None` only if [`PartitionLog::begin_at`] has failed half way.
+    /// The segment that receives appends. `None` only if [`PartitionLog::begin_at`] has failed partway.
     active: Option<ActiveSegment>,
     shared: Arc<SegmentList>,
-    /// The time that was set last: the arrival of the next appends.
+    /// The current time, as last given to the log. It is recorded as the arrival time of subsequent appends.
     now: Moment,
     log_end: Offset,
     synced_end: Offset,
-    /// The active segment's length at the synced end, while that lies before the log's end.
+    /// The synced length of the active segment. Valid only while the log has unsynced records.
     synced_bytes: u64,
-    /// The end that detached syncs will reach, as long as it lies after the synced end.
+    /// The offset up to which pending background syncs will make the log durable; `None` once the log is synced that
+    /// far.
     detached_end: Option<Offset>,
-    /// Both ends, for the node's checkpoints.
+    /// The written and synced end offsets, shared with the code that writes the node's checkpoints.
     ends: Arc<LogEnds>,
     checkpoints: LogCheckpoints,
-    /// The manifest's entries for the sealed segments.
+    /// The sealed segments' entries in `segment-checkpoint`, the file that lets recovery skip scanning synced data.
     manifest: Vec<ManifestEntry>,
-    /// The manifest's entry for the active segment.
+    /// The active segment's entry in `segment-checkpoint`, which describes its synced part.
     active_entry: Option<ManifestEntry>,
-    /// The active segment's length when its entry was written, or when this was last tried.
+    /// The active segment's length at the last attempt to list it as synced in `segment-checkpoint`. The next attempt
+    /// is due when the segment has grown by 64 MiB.
     recorded_bytes: u64,
     saved: SavedState,
     journal: JournalUse,
     epochs: LeaderEpochs,
     producers: ProducerState,
     producer_files: ProducerFiles,
-    /// The state of the producers includes records that are no longer in the log.
+    /// Whether the producer state must be reloaded, because it includes records that are no longer in the log.
     must_reload_producers: bool,
-    /// A compacted segment may be on the disk that the log does not use, because [`PartitionLog::install`] has failed.
+    /// Whether a failed [`PartitionLog::install`] may have left an unused compacted segment on disk.
     has_abandoned_swap: bool,
-    /// The gaps in the log of the current leader for which this follower has gone back.
+    /// The offset gaps in the current leader's compacted log for which this follower has already truncated. A follower
+    /// truncates and fetches again if a gap may hide the marker of an open transaction, but only once for each gap.
     passed_gaps: Vec<Range<Offset>>,
-    /// A truncation that has failed half way.
+    /// A truncation that failed partway and must still be completed.
     truncation: Option<Truncation>,
-    /// Why the log takes no writes.
+    /// The error that made the log reject writes; `None` while the log is writable.
     poisoned: Option<String>,
 }
 
-/// When this many bytes were synced since the last manifest entry of the active segment, it gets a new one. A start
-/// after a kill reads little more than this of a log.
+/// The active segment's entry in `segment-checkpoint` is updated each time this many more bytes have been synced. After
+/// a kill, recovery therefore reads little more than this amount of each log.
 const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
 
-/// What a log has in the journal, or will put there.
+/// Tracks the batches that a log has written, or is about to write, to the journal (write-ahead log).
 #[derive(Debug, Default)]
 struct JournalUse {
-    /// `None` during recovery.
+    /// The log's id in the journal (write-ahead log); `None` during recovery.
     key: Option<LogKey>,
-    /// All batches after the synced end, if the journal can take them; otherwise none.
+    /// The unsynced batches that wait to be copied to the journal (write-ahead log). Empty if they cannot use the
+    /// journal.
     staged: Vec<SequencedBatch>,
     staged_bytes: u64,
-    /// Whether the journal may have batches that no sync of the segment has covered.
+    /// Whether the journal (write-ahead log) may have batches of this log that are not yet synced in the segment file.
     is_unsettled: bool,
 }
 
@@ -148,18 +152,18 @@ impl JournalUse {
     }
 }
 
-/// The files that a log has for its producers.
+/// Tracks the files in which a log saves its producer state.
 #[derive(Debug, Default)]
 struct ProducerFiles {
-    /// The offset of the `.idempotency` file. It includes all batches below.
+    /// The offset of the latest producer state file (`.idempotency`), which covers all batches below that offset.
     saved: Option<Offset>,
-    /// Bytes that were appended to the log since.
+    /// The bytes appended to the log since the producer state file (`.idempotency`) was written.
     bytes_since_saved: u64,
     snapshot: Option<Offset>,
     bytes_since_snapshot: u64,
-    /// Snapshots at offsets where no segment begins.
+    /// The offsets of the producer snapshots (`.snapshot` files) that were not taken at a segment boundary.
     unaligned: Vec<Offset>,
-    /// The base offsets of `.txnindex` files that have to be written again or removed.
+    /// The base offsets of the segments whose aborted transaction index (`.txnindex`) must be rewritten or removed.
     stale_indexes: BTreeSet<Offset>,
 }
 
@@ -224,12 +228,12 @@ impl PartitionLog {
         self.log_end
     }
 
-    /// All records below this offset are on the disk, in their segment or in the journal.
+    /// All records below this offset are on the disk, in their segment or in the journal (write-ahead log).
     pub fn synced_end(&self) -> Offset {
         self.synced_end
     }
 
-    /// The high watermark that the node has saved last, within the log.
+    /// The last checkpointed high watermark, clamped to the log's offset range.
     pub fn saved_high_watermark(&self) -> Offset {
         self.checkpoints.high_watermark.get().min(self.log_end).max(self.log_start())
     }
@@ -269,8 +273,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves durably that leader epoch `epoch` begins at the log's end, unless it has begun already. A leader calls
-    /// this before it writes.
+    /// Saves durably that leader epoch `epoch` starts at the log end offset. Does nothing if the epoch is already
+    /// saved. A new leader calls this before its first append.
     ///
     /// # Errors
     /// [`Error::Io`]; the epoch has not begun then.
@@ -285,7 +289,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// As [`PartitionLog::epoch_end`] after [`PartitionLog::begin_epoch`] with `current`, but nothing is written.
+    /// Returns the end offset of leader epoch `asked`, like [`PartitionLog::epoch_end`], but as if this replica had
+    /// already started to lead in epoch `current` ([`PartitionLog::begin_epoch`]). Writes nothing.
     pub fn epoch_end_as_leader(&self, current: LeaderEpoch, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let mut epochs = self.epochs.clone();
         epochs.begin(current, self.log_end);
@@ -299,8 +304,8 @@ impl PartitionLog {
     /// Appends all batches or none. Their offsets begin at [`PartitionLog::log_end`] and have no gaps.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full, or the process has no file handle left: nothing was written, and the log goes
-    /// on. [`Error::Poisoned`] after any other error, and from then on.
+    /// [`Error::Io`] if the disk is full or the process is out of file descriptors; nothing was written, and the log
+    /// remains writable. Any other failure returns [`Error::Poisoned`], and so do all later writes.
     pub fn append(&mut self, batches: &[SequencedBatch]) -> Result<(), Error> {
         self.check_poison()?;
         let end = end_of(batches, self.log_end);
@@ -315,7 +320,7 @@ impl PartitionLog {
             self.synced_bytes = active.bytes();
         }
         let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append && !is_journaled);
-        // If only the prepared zeros do not fit the disk, the batches are written without them.
+        // If the disk has space for the batches but not for the preallocated zeros, write only the batches.
         let prepares = segment_bytes
             .is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
         if let Err(source) = active.write(batches, segment_bytes.filter(|_| prepares)) {
@@ -323,11 +328,12 @@ impl PartitionLog {
             if is_full {
                 self.disk.free_space.was_full();
             } else {
-                // After a power cut a part of the batches may be in the file.
+                // Record the arrival even if the write fails, because some batches may still be in the file after a
+                // power cut.
                 active.shared().arrivals.note(self.now.wall.millis());
             }
             let path = active.shared().path.clone();
-            // A refused append must not be in the log after a power cut.
+            // A rejected append must not be in the log after a power cut.
             let undone = active.cut_to_end().and_then(|()| if is_full { active.sync() } else { Ok(()) });
             let error = Error::Io { action: "append to", path: path.clone(), source };
             return Err(match undone {
@@ -349,11 +355,12 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes all appended records durable in their segment, also those that are in the journal.
+    /// Makes all appended records durable in their segment, including records that are already durable in the journal
+    /// (write-ahead log).
     ///
     /// # Errors
-    /// A failed sync poisons the log. The system may have dropped the data that it could not write, so a later sync
-    /// that succeeds proves nothing.
+    /// After a failed sync, the log rejects writes. The kernel may have dropped the data that it could not write, so a
+    /// later successful sync would prove nothing.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.check_poison()?;
         if self.synced_end == self.log_end && !self.journal.is_unsettled {
@@ -378,10 +385,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Syncs the log and saves all that the next start would otherwise read from it. Returns the log's end.
+    /// Syncs the log and saves its state, so that the next startup does not have to scan it. Returns the log end
+    /// offset.
     ///
     /// # Errors
-    /// As [`PartitionLog::sync`].
+    /// Same as [`PartitionLog::sync`].
     pub fn close(mut self) -> Result<Offset, Error> {
         self.finish_active()?;
         self.save_arrivals();
@@ -395,12 +403,13 @@ impl PartitionLog {
         Ok(self.synced_end)
     }
 
-    /// Whether the log takes writes. After a failed write or sync it does not, until [`PartitionLog::repair`] succeeds.
+    /// Whether the log accepts writes. After a failed write or sync it does not, until [`PartitionLog::repair`]
+    /// succeeds.
     pub fn is_writable(&self) -> bool {
         self.poisoned.is_none()
     }
 
-    /// Why the log takes no writes, if it does not.
+    /// Returns the error that made the log reject writes, or `None` if the log is writable.
     pub fn failure(&self) -> Option<&str> {
         self.poisoned.as_deref()
     }
@@ -412,16 +421,21 @@ impl PartitionLog {
         }
     }
 
-    /// Closes the log to writes. The returned error never says that nothing was written, also if the cause is a full
-    /// disk, which the system may report as late as at a sync.
+    /// Makes the log reject further writes after a failed write or sync. The returned error always says that records
+    /// may have been written, even if the cause is a full disk, because the kernel may accept a write and report the
+    /// full disk only at the sync.
     fn poison(&mut self, error: &Error) -> Error {
         self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
         self.close_to_writes(error)
     }
 
-    /// As [`PartitionLog::poison`], without the marker on the disk.
+    /// Makes the log reject further writes. Unlike [`PartitionLog::poison`], does not create the `sync-failed` file,
+    /// which tells recovery to rewrite the last segment.
     fn close_to_writes(&mut self, error: &Error) -> Error {
-        tracing::error!(directory = %self.directory.display(), %error, "the log takes no writes until its last segment has been rewritten");
+        tracing::error!(
+            directory = %self.directory.display(), %error,
+            "the log rejects writes until its last segment has been rewritten"
+        );
         let reason = error.to_string();
         self.poisoned = Some(reason.clone());
         Error::Poisoned { reason }

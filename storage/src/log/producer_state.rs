@@ -1,12 +1,14 @@
-//! The state of a log's producers: updated with each append, saved beside the log, restored at a start.
+//! Maintains a log's producer state: updates it on each append, saves it in the log's directory, and restores it at
+//! startup.
 //!
 //! ```text
 //!   headers of a log:   …deleted │ first segment ──────────────> active segment
 //!   restored from:     <──────────── .idempotency ───┤ headers ──> log end
 //! ```
 //!
-//! The `.idempotency` file saves reading headers, and is the only source for batches that were deleted. It is written
-//! when the log has grown by as many bytes as the file takes, and before headers go that it does not include yet.
+//! The `.idempotency` file spares recovery from reading batch headers, and is the only source of information about
+//! deleted batches. It is written whenever the log has grown by the size of the file, and before batches that it does
+//! not yet cover are deleted.
 
 use std::sync::Arc;
 
@@ -22,12 +24,12 @@ use crate::producer_state::{HistoryCoverage, ProducerState, kafka_snapshot, stat
 use crate::transactions::INDEX_SUFFIX;
 
 impl PartitionLog {
-    /// The state of the producers.
     pub fn producers(&self) -> &ProducerState {
         &self.producers
     }
 
-    /// Sets the log's time. Later appends arrive at `now`. Producers without a batch for `expiration_ms` are forgotten.
+    /// Sets the log's clock, so that subsequent appends get `now` as their arrival time. Expires producers that have
+    /// written nothing for `expiration_ms`.
     pub fn advance_producers(&mut self, now: Moment, expiration_ms: i64) {
         self.set_time(now);
         self.producers.advance(now, expiration_ms);
@@ -38,17 +40,16 @@ impl PartitionLog {
         self.producers.keep_bytes(most);
     }
 
-    /// The state of the producers, for a follower that cannot get it from the batches. It has the format of the
-    /// `.idempotency` file.
+    /// Serializes the producer state in the `.idempotency` format, for a follower that cannot rebuild it from batches.
     pub fn export_producers(&self) -> Vec<u8> {
         state_file::encode(&self.producers)
     }
 
-    /// Adds what the leader's [`PartitionLog::export_producers`] has about the offsets of this log, and saves the
-    /// state. Returns false if the bytes are damaged.
+    /// Merges the output of the leader's [`PartitionLog::export_producers`] into the producer state, ignoring entries
+    /// beyond this log's end, and saves the result. Returns false if `bytes` cannot be decoded.
     ///
     /// # Errors
-    /// As [`PartitionLog::sync`].
+    /// Same as [`PartitionLog::sync`].
     pub fn import_producers(&mut self, bytes: &[u8]) -> Result<bool, Error> {
         let Some(leaders) = state_file::decode(bytes, self.config.keys, self.now) else { return Ok(false) };
         if self.producers.adopt(&leaders, self.log_end) {
@@ -67,10 +68,11 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the state when a segment ends, if the log has grown enough since. The log is synced.
+    /// Saves the producer state at a segment roll, if the log has grown by at least the size of the state file since
+    /// the last save, or if all of the log's records are deleted. The log must be synced.
     pub(super) fn save_producers_at_roll(&mut self) {
         if self.log_start() == self.log_end {
-            // All records of the segment are deleted already, so the next start removes it.
+            // All records of the segment are deleted already, so the next startup removes it.
             self.save_producers();
         }
         self.save_grown_producers();
@@ -79,8 +81,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the state if the log has grown by as many bytes as the file takes. So the files never cost more than the
-    /// appends, however small the segments are. The log is synced.
+    /// Saves the producer state if the log has grown by at least the size of the state file. This way, saving never
+    /// writes more than the appends do, however small the segments are. The log must be synced.
     pub(super) fn save_grown_producers(&mut self) {
         self.write_abort_indexes();
         if self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64 {
@@ -88,13 +90,13 @@ impl PartitionLog {
         }
     }
 
-    /// Saves a state that has changed without an append. The log is synced.
+    /// Saves the producer state after it has changed without an append. The log must be synced.
     pub(super) fn save_producers_again(&mut self) {
         self.producer_files.saved.take_if(|saved| *saved == self.log_end);
         self.save_producers();
     }
 
-    /// Saves the state at the log's end. Returns whether it is on the disk. The log is synced.
+    /// Saves the producer state as of the log end offset. Returns whether it is on disk. The log must be synced.
     pub(super) fn save_producers(&mut self) -> bool {
         let end = self.log_end;
         assert!(self.synced_end == end, "the saved state is never ahead of the log");
@@ -113,20 +115,21 @@ impl PartitionLog {
         true
     }
 
-    /// Saves the state before the segments below `end` go. Returns false if this has failed, so the segments must stay.
+    /// Saves the producer state before the segments below `end` are removed. Returns false if saving failed, in which
+    /// case the segments must be kept.
     ///
     /// # Errors
-    /// As [`PartitionLog::sync`].
+    /// Same as [`PartitionLog::sync`].
     pub(super) fn save_producers_below(&mut self, end: Offset) -> Result<bool, Error> {
         if self.producer_files.saved.is_some_and(|kept| kept >= end) {
             return Ok(true);
         }
-        // After a power cut, a file behind the log's end would be ignored.
+        // Sync first, because after a power cut a state file beyond the log end offset would be ignored.
         self.sync()?;
         Ok(self.save_producers())
     }
 
-    /// Writes Kafka's snapshot at the log's end. The log is synced.
+    /// Writes a producer snapshot in Kafka's format at the log end offset. The log must be synced.
     pub(super) fn write_snapshot(&mut self) {
         let end = self.log_end;
         if self.producer_files.snapshot == Some(end) || end == Offset::ZERO {
@@ -146,24 +149,22 @@ impl PartitionLog {
         let path = self.directory.join(file_name(self.log_end, suffix));
         let written = write_atomically(self.disk.io.as_ref(), &path, bytes);
         written
-            .inspect_err(
-                |error| tracing::warn!(path = %path.display(), %error, "the state of the producers was not saved"),
-            )
+            .inspect_err(|error| tracing::warn!(path = %path.display(), %error, "could not save the producer state"))
             .is_ok()
     }
 
     fn remove_producer_file(&self, at: Offset, suffix: &'static str) {
         let path = self.directory.join(file_name(at, suffix));
         if let Err(error) = remove_if_there(self.disk.io.as_ref(), &path) {
-            tracing::warn!(%error, "an old file of the producers was not removed; the next start removes it");
+            tracing::warn!(%error, "could not remove an old producer state file; the next startup removes it");
         }
     }
 
-    /// Restores the state from the saved file and from the headers of later batches. These count as arrived `now`,
-    /// since headers have no arrival.
+    /// Restores the producer state from the saved file and the headers of later batches. Those batches get `now` as
+    /// their arrival time, because headers do not store one.
     ///
     /// # Errors
-    /// [`Error::Io`]. Damage is an error only in a log with transactions. Other logs may forget producers.
+    /// [`Error::Io`]. Damage is an error only in a log with transactions; other logs just lose some producer state.
     pub(crate) fn restore_producers(&mut self, was_compacted: bool, now: Moment) -> Result<(), Error> {
         let (saved, snapshots) = self.list_producer_files()?;
         let rules = self.config.keys;
@@ -210,15 +211,15 @@ impl PartitionLog {
         if is_rebuilt {
             self.save_producers_again();
         } else if read_bytes > MANIFEST_INTERVAL_BYTES {
-            // So that the next start does not read all of this again.
+            // Save now, so that the next startup does not have to read these headers again.
             self.save_producers();
         }
         Ok(())
     }
 
-    /// The sorted offsets of the `.idempotency` files and of the snapshots. Files behind the log's end are removed:
-    /// when the log has grown past them, they would describe records that it never had. Each `.txnindex` counts as
-    /// stale until it is checked.
+    /// Lists the offsets of the `.idempotency` and `.snapshot` files, in order. Removes files beyond the log end
+    /// offset, because once the log grew past them they would describe records that it does not have. Marks each
+    /// `.txnindex` as stale until it is checked.
     fn list_producer_files(&mut self) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
         let io = self.disk.io.as_ref();
         let mut saved = Vec::new();
@@ -258,13 +259,14 @@ impl PartitionLog {
             bytes => bytes.ok().flatten().and_then(|bytes| decode(&bytes)),
         };
         if decoded.is_none() {
-            tracing::warn!(path = %path.display(), "the file is damaged; the producers are read from the log");
+            tracing::warn!(path = %path.display(), "the file is damaged; the producer state is rebuilt from the log");
         }
         Ok(decoded)
     }
 
-    /// Adds the producers of all batches from `from` on, also of deleted ones whose headers are still in a file.
-    /// `replay` gets the batches that it lacks. Returns the bytes of the batches that were read.
+    /// Updates the producer state from all batch headers starting at `from`, including batches below the log start
+    /// offset that are still in a segment file. Also passes the batches to `replay`, which rebuilds the transaction
+    /// state. Returns the total size of the batches.
     fn read_headers(&mut self, from: Offset, mut past: HistoryCoverage, replay: &mut Replay) -> Result<u64, Error> {
         let start = from.min(replay.end());
         let segments = self.shared.segments.load_full();
@@ -288,7 +290,10 @@ impl PartitionLog {
             });
             match read {
                 Err(error) if error.is_damage() => {
-                    tracing::error!(%error, "the producers of a segment cannot be read: requests from that time may be written again");
+                    tracing::error!(
+                        %error,
+                        "could not read producer state from a segment; retries of its batches may create duplicates"
+                    );
                     past = HistoryCoverage::Unknown;
                     replay.note_damage(error);
                 }
@@ -306,8 +311,8 @@ fn damaged(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io:
     std::io::Error::new(std::io::ErrorKind::InvalidData, why)
 }
 
-/// Calls `visit` with the header, the position and the first bytes of each batch between two positions. These bytes
-/// hold a whole marker. Reads few of the other records.
+/// Calls `visit` with the header, position and leading bytes of each batch between two file positions. The leading
+/// bytes are enough to hold a whole transaction marker. Most other record data is not read.
 fn each_header(
     file: &Arc<dyn File>,
     from: u64,

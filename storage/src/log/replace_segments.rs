@@ -1,4 +1,5 @@
-//! Replacing segments by the compacted one that was made from them. [`crate::compaction`] describes the steps.
+//! Installs a compacted segment in place of the segments that it was built from. [`crate::compaction`] describes the
+//! steps.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::segment::list::SegmentList;
 use crate::segment::{IndexFiles, Segment};
 
 /// Segments that a compacted one has replaced. Their files stay until [`ReplacedSegments::finish`], or until the next
-/// start.
+/// startup.
 #[derive(Debug)]
 #[must_use = "the files of replaced segments have to be removed, on a thread that may block"]
 pub struct ReplacedSegments {
@@ -30,12 +31,12 @@ impl ReplacedSegments {
     /// system takes. Until it returns, no other file of the log may be removed, and no other log may use the directory.
     ///
     /// # Errors
-    /// [`Error::Io`]; the next start finishes the rest. Until then the log must not be compacted.
+    /// [`Error::Io`]; the next startup finishes the rest. Until then the log must not be compacted.
     pub fn finish(self) -> Result<(), Error> {
         let _files = self.shared.lock_files();
         let swap = self.directory.join(file_name(self.new.base, SWAP));
         match self.io.length(&swap) {
-            // A truncation has finished this or removed the segment.
+            // A truncation has already completed the replacement, or has removed the segment.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             length => length.map_err(Error::io("read the length of", &swap))?,
         };
@@ -55,8 +56,8 @@ impl ReplacedSegments {
         self.io.rename(&swap, &self.new.path).map_err(Error::io("rename", &swap))?;
         sync_dir()?;
         if let Err(error) = self.indexes.write(self.io.as_ref(), &self.new.path) {
-            // Missing indexes are built again from the segment.
-            tracing::warn!(%error, "the indexes of a segment were not written");
+            // Missing indexes are rebuilt from the segment.
+            tracing::warn!(%error, "could not write a segment's indexes; they will be rebuilt when needed");
         }
         self.new.unpin();
         Ok(())
@@ -64,19 +65,19 @@ impl ReplacedSegments {
 }
 
 impl PartitionLog {
-    /// The compactor of this log, for another thread.
+    /// Creates a compactor for this log, to be run on another thread.
     pub fn compactor(&self) -> Compactor {
         let home = LogDirectory { disk: self.disk.clone(), directory: self.directory.clone() };
         Compactor::new(home, Arc::clone(&self.shared), self.checkpoints.first_dirty.clone())
     }
 
-    /// Replaces segments by the compacted one. When this returns, new reads use the compacted segment, and so does the
-    /// next start. `None` if the log no longer has all of the old segments, or cannot save the producers of the records
-    /// that go: nothing has changed then.
+    /// Replaces the old segments with the compacted segment. When this returns, new reads use the compacted segment,
+    /// even after a restart. Returns `None` and changes nothing if the log no longer has all of the old segments, or if
+    /// the producer state of the removed records cannot be saved.
     ///
     /// # Errors
-    /// [`Error::Poisoned`]; [`Error::Io`]: the log goes on, but must not be compacted until the next start, which finds
-    /// it as it was, or compacted.
+    /// [`Error::Poisoned`] or [`Error::Io`]. After an I/O error the log remains usable, but must not be compacted until
+    /// the next startup, which finds either the old segments or the compacted one.
     pub fn install(&mut self, compacted: Compacted) -> Result<Option<ReplacedSegments>, Error> {
         self.check_poison()?;
         let mut segments = Vec::clone(&self.shared.segments.load());
@@ -100,9 +101,9 @@ impl PartitionLog {
         let swap = self.directory.join(file_name(segment.base, SWAP));
         self.has_abandoned_swap = true;
         self.disk.io.rename(&path, &swap).map_err(Error::io("rename", &path))?;
-        // From here on the old files may go: the new segment covers them.
+        // After this sync the old files may be removed, because the new segment covers them.
         self.disk.io.sync_dir(&self.directory).map_err(Error::io("sync directory", &self.directory))?;
-        // Before the new segment has its final name: the old entries do not describe it.
+        // Update the manifest before the new segment gets its final name, because the old entries do not describe it.
         self.manifest.retain(|entry| !(manifest_entry.base..manifest_entry.end).contains(&entry.base));
         self.manifest.insert(self.manifest.partition_point(|entry| entry.base < manifest_entry.base), manifest_entry);
         self.write_manifest(self.active_entry)?;

@@ -1,13 +1,15 @@
-//! What a follower writes: the leader's batches, at the leader's offsets and with its epochs.
+//! The follower's write path: appends the leader's batches with their original offsets and leader epochs.
 //!
-//! A follower first finds out where its log and the leader's part. It asks the leader for the end of its own last epoch
-//! ([`PartitionLog::last_epoch`], [`PartitionLog::epoch_end`]), passes the answer to
-//! [`PartitionLog::truncate_to_epoch_end`], and repeats this until no epoch is left to ask for. Then it appends what
-//! the leader sends ([`PartitionLog::append_replicated`]) and trims its log to the leader's log start. If the leader's
-//! log starts behind the follower's end, the follower begins there ([`PartitionLog::begin_at`]).
+//! A follower first finds where its log diverges from the leader's. It asks the leader for the end offset of its own
+//! last epoch ([`PartitionLog::last_epoch`], [`PartitionLog::epoch_end`]), passes the response to
+//! [`PartitionLog::truncate_to_epoch_end`], and repeats this until no epoch is left to ask for. It then appends what
+//! the leader sends ([`PartitionLog::append_replicated`]) and deletes its records below the leader's log start offset.
+//! If the leader's log starts after the follower's ends, the follower starts over at that offset
+//! ([`PartitionLog::begin_at`]).
 //!
-//! Compaction removes batches from the leader's log, so offsets may be missing between two batches. An empty batch
-//! fills each such gap. Therefore the active segment never has gaps, and a gap there is damage: no CRC covers offsets.
+//! Compaction removes batches from the leader's log, which leaves offset gaps. The follower fills each gap with an
+//! empty batch, so its active segment never has gaps. A gap there can then be treated as damage, which matters because
+//! no CRC covers offsets.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -18,7 +20,8 @@ use super::PartitionLog;
 use crate::Error;
 use crate::transactions::{end_of, missing_offsets};
 
-/// The most gaps that a follower remembers.
+/// The maximum number of offset gaps in the leader's compacted log that a follower remembers. A follower truncates and
+/// fetches again if a gap may hide a transaction marker, and remembers the gap to avoid doing so twice.
 const PASSED_GAPS_MAX: usize = 1024;
 
 impl PartitionLog {
@@ -27,15 +30,15 @@ impl PartitionLog {
         self.epochs.latest()
     }
 
-    /// Where the records of `epoch` end: at the first offset of the next epoch, or at the log's end. If the log has no
-    /// such epoch, the answer is for the largest smaller one, which is returned as well. `None` if `epoch` is larger
-    /// than all epochs of the log.
+    /// Returns `epoch` and its end offset: the first offset of the next epoch, or the log end offset. If the log does
+    /// not have `epoch`, returns the closest earlier epoch instead. Returns `None` if `epoch` is later than all of the
+    /// log's epochs.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_of(epoch, self.log_end)
     }
 
-    /// Checks the list of epochs against the batches on both sides of `offset`. The list has no checksum, and it
-    /// decides which records a replica keeps.
+    /// Checks the leader epoch list against the batches on both sides of `offset`. The check is needed because the list
+    /// decides which records a replica keeps, but has no checksum.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if they differ; [`Error::Io`].
@@ -43,21 +46,21 @@ impl PartitionLog {
         self.reader().verify_epochs_at(offset, self.log_end)
     }
 
-    /// The offset from which [`PartitionLog::truncate_to_epoch_end`] removes the records for this answer of the leader.
+    /// The offset to which [`PartitionLog::truncate_to_epoch_end`] would truncate, given this response from the leader.
     pub fn truncation_point(&self, (epoch, leader_end): (LeaderEpoch, Offset)) -> Offset {
         self.epoch_end(epoch).map_or(self.log_end, |(_, own_end)| own_end.min(leader_end))
     }
 
-    /// Truncates a follower's log by the leader's answer to [`PartitionLog::epoch_end`]. Returns the next epoch to ask
-    /// the leader for; `None` if both logs are the same up to this log's end.
+    /// Truncates a follower's log according to the leader's [`PartitionLog::epoch_end`] result. Returns the next epoch
+    /// to ask the leader for, or `None` if both logs now match up to this log's end.
     ///
     /// # Errors
-    /// As [`PartitionLog::truncate_to`].
+    /// Same as [`PartitionLog::truncate_to`].
     pub fn truncate_to_epoch_end(
         &mut self,
         (epoch, leader_end): (LeaderEpoch, Offset),
     ) -> Result<Option<LeaderEpoch>, Error> {
-        // Another leader may have compacted less.
+        // The remembered gaps do not apply to a new leader, which may have compacted less.
         self.passed_gaps.clear();
         let Some((own_epoch, _)) = self.epoch_end(epoch) else { return Ok(None) };
         self.truncate_to(self.truncation_point((epoch, leader_end)))?;
@@ -65,12 +68,12 @@ impl PartitionLog {
         Ok(if own_epoch == epoch { None } else { self.last_epoch() })
     }
 
-    /// Appends batches from the leader at their own offsets. Offsets must rise, and epochs must not fall. The first
-    /// batch may begin before [`PartitionLog::log_end`] if it also holds that offset: it then replaces the end of this
-    /// log. This happens if the leader's log starts within a batch. No epoch tells whether records before the leader's
-    /// log start are the same.
+    /// Appends the leader's batches at their original offsets. Offsets must increase, and epochs must not decrease. The
+    /// first batch may start before [`PartitionLog::log_end`] if it also contains that offset, which happens when the
+    /// leader's log starts within a batch. The batch then replaces the end of this log, because leader epochs cannot
+    /// show whether the records below the leader's log start offset match.
     ///
-    /// If they have gaps, the caller uses [`PartitionLog::go_back_for_gap`] first.
+    /// If the batches have offset gaps, the caller must call [`PartitionLog::go_back_for_gap`] first.
     ///
     /// The batches may take several writes. After an error [`PartitionLog::log_end`] says how many of them were
     /// written.
@@ -87,7 +90,7 @@ impl PartitionLog {
         {
             self.truncate_to(first.first_offset())?;
             if self.log_end < first.first_offset() {
-                // The leader may have records in between.
+                // The leader may have records between the new log end and this batch.
                 let reason = format!(
                     "the log was truncated to offset {}, before the batch at {}",
                     self.log_end,
@@ -111,11 +114,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// As [`PartitionLog::append_replicated`], for batches that the leader got `age_ms` ago. Retention counts from
-    /// then.
+    /// Like [`PartitionLog::append_replicated`], for batches that the leader received `age_ms` ago. Retention measures
+    /// their age from that time.
     ///
     /// # Errors
-    /// As [`PartitionLog::append_replicated`].
+    /// Same as [`PartitionLog::append_replicated`].
     pub fn append_aged(&mut self, batches: &[SequencedBatch], age_ms: u64) -> Result<(), Error> {
         let now = self.now.wall;
         self.now.wall = Timestamp::from_millis(now.millis().saturating_sub_unsigned(age_ms).max(0));
@@ -124,14 +127,14 @@ impl PartitionLog {
         appended
     }
 
-    /// Truncates the log if the leader's next batches have a gap behind an open transaction, whose marker compaction
-    /// may have removed. Returns whether it has done so. The follower then fetches again, and gets the transaction as
-    /// compaction has left it.
+    /// Truncates the log if the leader's next batches have an offset gap while a transaction is open here, because
+    /// compaction may have removed that transaction's marker. Returns whether the log was truncated. If so, the
+    /// follower fetches again and receives the transaction in its compacted form.
     ///
     /// # Errors
-    /// As [`PartitionLog::append_replicated`].
+    /// Same as [`PartitionLog::append_replicated`].
     pub fn go_back_for_gap(&mut self, batches: &[SequencedBatch]) -> Result<bool, Error> {
-        // A cut at the transaction's own start could open an older one again.
+        // Truncating at this transaction's first offset could remove an older transaction's marker and reopen it.
         let busy_from = self.shared.transactions.read().busy_from();
         let Some((gap, busy_from)) = self.gap_in_transaction(batches).zip(busy_from) else { return Ok(false) };
         self.truncate_to(busy_from.max(self.log_start()).min(self.log_end.saturating_sub(1)))?;
@@ -141,10 +144,12 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// The first gap in `batches` that may have had the marker of a transaction which is open in this log.
+    /// Finds the first offset gap in `batches` that may have contained the marker of a transaction that is open in this
+    /// log.
     ///
-    /// Compaction removes a marker only after the transactional batches before it. So a gap has no marker of a batch
-    /// that the same leader has sent with the gap, or later. Therefore no gap makes a follower go back twice.
+    /// Compaction removes a marker only after it has processed the transaction's batches. A gap therefore cannot hide
+    /// the marker of a transactional batch that the same leader sent together with the gap or later. This is why a
+    /// follower truncates at most once for each gap.
     fn gap_in_transaction(&self, batches: &[SequencedBatch]) -> Option<Range<Offset>> {
         let transactions = self.shared.transactions.read();
         let mut ended = HashSet::new();
@@ -167,7 +172,8 @@ impl PartitionLog {
         None
     }
 
-    /// Checks the order of the batches and puts an empty batch into each gap.
+    /// Checks that the leader's batches are in order, and fills each offset gap that compaction left with an empty
+    /// batch.
     fn without_gaps(&self, batches: &[SequencedBatch]) -> Result<Vec<SequencedBatch>, Error> {
         let mut end = self.log_end;
         let mut epoch = self.epochs.latest().unwrap_or(LeaderEpoch::ZERO);
@@ -189,8 +195,8 @@ impl PartitionLog {
             if first > end {
                 all.push(empty_batch(end, first.saturating_sub(1), epoch, None)?);
             }
-            // Compaction keeps the timestamp of a batch that it has emptied. In a segment without gaps it would pass
-            // for a record's.
+            // Compaction keeps the timestamp of a batch that it has emptied. In a segment without gaps, that timestamp
+            // would be mistaken for a record's.
             let is_empty = header.record_count == 0;
             all.push(if is_empty {
                 empty_batch(first, header.last_offset(), epoch, Some(header))?
@@ -202,7 +208,8 @@ impl PartitionLog {
         Ok(all)
     }
 
-    /// How many of the first batches can be written together: they have one epoch and fit one segment. At least one.
+    /// Counts the leading batches that can be written together, because they share a leader epoch and fit into one
+    /// segment. Returns at least 1.
     fn one_write(&self, batches: &[SequencedBatch]) -> usize {
         let first = &batches[0].header;
         let mut bytes = 0;
@@ -217,7 +224,8 @@ impl PartitionLog {
     }
 }
 
-/// A batch without records for the offsets from `first` to `last`, with the producer of the batch that it replaces.
+/// Builds an empty batch that covers the offsets from `first` to `last`, so that a follower's log has no offset gap. If
+/// it replaces one of the leader's batches, it keeps that batch's producer id, epoch and sequence.
 fn empty_batch(
     first: Offset,
     last: Offset,

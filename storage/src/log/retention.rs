@@ -1,17 +1,17 @@
-//! Retention: deleting a log's oldest segments by the rules of its topic. A pure function selects them; a trim deletes
-//! them.
+//! Retention deletes a log's oldest segments according to the topic's configs. A pure function selects the segments,
+//! and a trim (advancing the log start offset) deletes them.
 //!
-//! A segment is deleted
-//! - if it ends before the log start, which a trim has raised,
-//! - or if its last append came more than `retention.ms` ago, or longer ago by a [`RetentionHold`],
-//! - or if the log has at least `retention.bytes` without it,
+//! A segment is deleted if any of these applies:
+//! - It ends before the log start offset, which a trim has advanced.
+//! - Its last append is older than `retention.ms`, plus the extra time of a [`RetentionHold`] if one applies.
+//! - The log would still have at least `retention.bytes` without it.
 //!
-//! but never if the segment before it stays, or if it reaches beyond the high watermark.
+//! However, a segment is always kept if the previous segment is kept, or if it extends beyond the high watermark.
 //!
-//! The active segment is deleted only when all segments are too old, itself included: the log rolls first, and
-//! continues in an empty segment. So `retention.bytes` never deletes the last appended records, and `retention.ms`
-//! deletes all old ones. Timestamps do not matter: a record is kept for `retention.ms` after its arrival
-//! ([`crate::segment::arrivals`]).
+//! The active segment is deleted only when it and all other segments are too old. The log then rolls first and
+//! continues in an empty segment. As a result, `retention.bytes` never deletes the latest records, whereas
+//! `retention.ms` can empty the log. Record timestamps are ignored: a record is kept for `retention.ms` after its
+//! arrival ([`crate::segment::arrivals`]).
 
 use std::sync::Arc;
 
@@ -29,20 +29,20 @@ pub struct RetentionPolicy {
     pub ms: Option<i64>,
     /// How many bytes of the newest records are always kept (`retention.bytes`); `None` means no limit.
     pub bytes: Option<u64>,
-    /// The records that are kept for longer than `ms`.
+    /// An extension of `retention.ms` for records that a reader, such as a queue, still needs.
     pub hold: Option<RetentionHold>,
 }
 
-/// Records that a reader still needs. `retention.bytes` deletes them all the same.
+/// Extends time-based retention for records that a reader still needs. `retention.bytes` can still delete them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetentionHold {
-    /// The first of them.
+    /// The first offset whose retention is extended.
     pub from: Offset,
     /// The time that is added to `retention.ms`.
     pub ms: i64,
 }
 
-/// A topic without `delete` in its cleanup policy has no limits.
+/// A topic without `delete` in its cleanup policy has no retention limits.
 impl From<&TopicConfig> for RetentionPolicy {
     fn from(config: &TopicConfig) -> Self {
         if !config.cleanup_policy.delete {
@@ -53,7 +53,7 @@ impl From<&TopicConfig> for RetentionPolicy {
 }
 
 impl RetentionPolicy {
-    /// `end` is the offset after the segment.
+    /// Whether a segment has exceeded its retention time. `end` is the offset after the segment.
     fn is_too_old(&self, segment: &SegmentAge, end: Offset, now: Timestamp) -> bool {
         let longer = self.hold.filter(|hold| hold.from < end).map_or(0, |hold| hold.ms);
         segment.last_arrival > i64::MIN
@@ -70,40 +70,41 @@ impl RetentionPolicy {
 struct SegmentAge {
     base: Offset,
     bytes: u64,
-    /// The time of its last append, in ms; `i64::MIN` if it has none.
+    /// The time of the segment's last append, in ms; `i64::MIN` if it has none.
     last_arrival: i64,
 }
 
 /// The facts about a log that retention needs.
 #[derive(Debug, Clone)]
 struct RetentionInput {
-    /// In order; the last one is active.
+    /// The log's segments, oldest first. The last one is the active segment.
     segments: Vec<SegmentAge>,
     log_start: Offset,
     log_end: Offset,
-    /// No record above is deleted.
+    /// The high watermark. Retention never deletes records at or above it.
     high_watermark: Offset,
 }
 
-/// The segments that retention deletes, counted by the first reason that applies.
+/// A summary of the segments that retention deletes. Each segment is counted once, under the first reason that applies:
+/// `trimmed`, `by_age`, then `by_size`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExpiredSegments {
-    /// The log start afterwards.
+    /// The log start offset after the deletion.
     pub start: Offset,
-    /// Bytes of their batches.
+    /// The total size of the deleted segments.
     pub bytes: u64,
-    /// Segments that end before the log start.
+    /// The number of segments deleted because they end before the log start offset.
     pub trimmed: usize,
-    /// Segments that are older than `retention.ms`.
+    /// The number of segments deleted because they are older than `retention.ms`.
     pub by_age: usize,
-    /// Segments that are not needed for `retention.bytes`.
+    /// The number of segments deleted because the log exceeds `retention.bytes`.
     pub by_size: usize,
-    /// Whether the active segment is among them, so that the log has to roll first.
+    /// Whether the active segment is deleted too, in which case the log must roll first.
     rolls: bool,
 }
 
 impl ExpiredSegments {
-    /// The number of segments.
+    /// The total number of segments that retention deletes.
     pub fn segments(&self) -> usize {
         self.trimmed + self.by_age + self.by_size
     }
@@ -168,8 +169,8 @@ impl SegmentList {
 }
 
 impl LogReader {
-    /// Whether [`PartitionLog::expire`] would delete segments, or save a jump of the wall clock. The answer may be
-    /// outdated, since the writer may be changing the log.
+    /// Whether retention ([`PartitionLog::expire`]) has work to do: deleting segments, or saving the segments' append
+    /// times after a wall clock jump. The result may be stale, because the writer may be changing the log.
     pub fn has_expired(&self, log_end: Offset, high_watermark: Offset, policy: &RetentionPolicy, now: Moment) -> bool {
         let clock = &self.shared.clock;
         clock.needs_save(now) || self.shared.expired(log_end, high_watermark, policy, clock.time(now)).is_some()
@@ -181,7 +182,7 @@ impl PartitionLog {
     /// there are none. The high watermark is at most the log's end.
     ///
     /// # Errors
-    /// As [`PartitionLog::trim_to`].
+    /// Same as [`PartitionLog::trim_to`].
     pub fn expire(
         &mut self,
         high_watermark: Offset,
@@ -229,7 +230,7 @@ mod tests {
         }
     }
 
-    /// Start, bytes, (trimmed, by age, by size), rolls.
+    /// Converts the result of retention to a tuple for comparison: `(start, bytes, (trimmed, by_age, by_size), rolls)`.
     #[expect(clippy::type_complexity, reason = "a row of a table")]
     fn plain(expired: Option<ExpiredSegments>) -> Option<(u64, u64, (usize, usize, usize), bool)> {
         expired.map(|e| (e.start.get(), e.bytes, (e.trimmed, e.by_age, e.by_size), e.rolls))
@@ -251,14 +252,14 @@ mod tests {
             (&three, bytes(201), None),
             (&three, bytes(200), Some((10, 100, (0, 0, 1), false))),
             (&three, bytes(101), Some((10, 100, (0, 0, 1), false))),
-            // The active segment never goes by size.
+            // The active segment is never deleted by size.
             (&three, bytes(0), Some((20, 200, (0, 0, 2), false))),
             (
                 &three,
                 RetentionPolicy { ms: Some(899), bytes: Some(100), hold: None },
                 Some((20, 200, (0, 1, 1), false)),
             ),
-            // Each segment may go by one of the rules, but not all are too old: the active one stays.
+            // Each segment matches one of the rules, but not all are too old, so the active segment is kept.
             (
                 &[(100, 900), (100, 100)],
                 RetentionPolicy { ms: Some(500), bytes: Some(0), hold: None },
@@ -284,7 +285,7 @@ mod tests {
         }
     }
 
-    /// Segments above the high watermark stay. Segments below the log start go without any rule.
+    /// Segments above the high watermark are kept. Segments below the log start offset are deleted under any policy.
     #[test]
     fn log_start_and_high_watermark_are_respected() {
         let all = RetentionPolicy { ms: Some(0), bytes: Some(0), hold: None };
@@ -311,7 +312,8 @@ mod tests {
         }
     }
 
-    /// A hold keeps the segments from its offset on, for its time, and not against `retention.bytes`.
+    /// A retention hold keeps the segments from its offset on for the extra time, but does not override
+    /// `retention.bytes`.
     #[test]
     fn a_hold_keeps_old_segments() {
         let log = log_of(&[(100, 0), (100, 500), (100, 600)]);
@@ -344,7 +346,7 @@ mod tests {
         }
     }
 
-    /// The expected number of deleted segments: the largest number for which each segment has a reason to go.
+    /// The expected number of deleted segments: the longest prefix in which every segment matches a deletion rule.
     fn expected_count(log: &RetentionInput, policy: &RetentionPolicy, now: i64) -> usize {
         let count = log.segments.len();
         let end = |i: usize| log.segments.get(i + 1).map_or(log.log_end, |next| next.base);

@@ -1,8 +1,8 @@
-//! How a log takes writes again after its disk has failed, without a restart.
+//! Automatic repair, which makes a log writable again after a disk failure, without a restart.
 //!
 //! The last segment is rewritten (see [`crate::files::suspect_segments`]). The new file must hold all synced records,
-//! from the old file or from the journal; otherwise the log stays closed to writes.
-//! Unsynced records behind them are kept as far as complete batches can be read, as at a start. The rest is cut.
+//! taken from the old file or the journal; otherwise the log continues to reject writes. As in recovery, later unsynced
+//! records are kept as far as complete batches can be read, and the rest is truncated.
 
 use std::sync::Arc;
 
@@ -20,19 +20,19 @@ use crate::segment::ActiveSegment;
 use crate::segment::batch_scan::{check_next, scan};
 
 impl PartitionLog {
-    /// Makes a poisoned log take writes again. Its end may be earlier than before, but not earlier than
-    /// [`PartitionLog::synced_end`]. All records up to the new end are on the disk. Readers continue. Also finishes a
-    /// truncation that has failed. Blocks for as long as it takes to copy a segment.
+    /// Makes the log writable again after a failed write or sync. The log end offset may move back, but not below
+    /// [`PartitionLog::synced_end`], and all remaining records are on disk afterwards. Existing readers keep working.
+    /// Also completes a failed truncation. Blocks for as long as it takes to copy a segment.
     ///
     /// # Errors
-    /// [`Error::Io`], also if the disk has no space for the copy; [`Error::Corrupt`] if synced records cannot be read.
-    /// The log then still takes no writes.
+    /// [`Error::Io`], including when the disk has no space for the copy; [`Error::Corrupt`] if synced records cannot be
+    /// read. The log then still accepts no writes.
     pub fn repair(&mut self, now: Moment) -> Result<(), Error> {
         if self.is_writable() {
             return Ok(());
         }
         let io = Arc::clone(&self.disk.io);
-        // If no sync has failed, the copy is not needed, but correct.
+        // If no sync has failed, copying the segment is unnecessary but harmless.
         self.disk.suspects.add(io.as_ref(), &self.directory);
         if self.active.is_some() {
             self.rewrite_active(now)?;
@@ -45,7 +45,7 @@ impl PartitionLog {
         }
         finished?;
         self.save_first_records();
-        tracing::info!(directory = %self.directory.display(), log_end = %self.log_end, "the log takes writes again");
+        tracing::info!(directory = %self.directory.display(), log_end = %self.log_end, "the log accepts writes again");
         Ok(())
     }
 
@@ -58,10 +58,10 @@ impl PartitionLog {
         let old = self.active.as_ref().ok_or_else(no_active_segment)?;
         let base = old.shared().base;
         self.remove_later_segments(base)?;
-        // The copy may use the space that is kept free of records: the old file goes when the copy has its name.
+        // The copy may use the disk's reserved space, because the old file is freed once the copy replaces it.
         let copy = RewrittenSegment::copy(io, directory, base, old.file(), old.bytes())?;
         let checked = match (self.check_copy(old, &copy), self.unsettled_key()) {
-            // The system has dropped records that only the journal has on the disk.
+            // The kernel has dropped records from the page cache whose only durable copy is in the journal.
             (Err(Error::Corrupt { .. }), Some(key)) => {
                 self.complete_copy(key, old, &copy).and_then(|()| self.check_copy(old, &copy))
             }
@@ -70,27 +70,29 @@ impl PartitionLog {
         let checked = checked.and_then(|checked| self.checkpoints.log_start.repeat_failed_write().map(|()| checked));
         let (active, end) = checked.inspect_err(|_| copy.discard(io))?;
         copy.install(io, directory, base)?;
-        // A frame whose sync has failed may have records that the copy has not.
+        // A journal frame whose sync failed may contain records that the copy lacks.
         self.void_journal()?;
         self.settled();
         self.continue_with(active, end, now)
     }
 
-    /// Writes the log's groups from the journal into the copy, and syncs it.
+    /// Writes the log's batches from the journal (write-ahead log) into the new copy of the active segment, and syncs
+    /// the copy.
     fn complete_copy(&self, key: LogKey, old: &ActiveSegment, copy: &RewrittenSegment) -> Result<(), Error> {
         let target = Target::new(old.shared().path.clone(), Arc::clone(&copy.file), old.shared().base, Mode::Complete)?;
         self.disk.journal.replay_into(key, target)?;
         copy.sync()
     }
 
-    /// Cuts the copy of the active segment after its last good batch. Returns it as a segment, and its end.
+    /// Truncates the copy of the active segment after its last valid batch. Returns the resulting segment and its end
+    /// offset.
     fn check_copy(&self, old: &ActiveSegment, copy: &RewrittenSegment) -> Result<(ActiveSegment, Offset), Error> {
         let base = old.shared().base;
         let path = old.shared().path.clone();
         let mut active =
             ActiveSegment::over(base, path.clone(), Arc::clone(&copy.file), self.config.index_interval_bytes);
         active.shared().arrivals.set(old.shared().arrivals.get());
-        // Only the segment that a truncation has cut may be a compacted one.
+        // The active segment can be a compacted segment only while a truncation is in progress.
         let may_have_gaps = self.truncation.is_some() && self.has_gaps();
         let mut end = base;
         let damage = scan(copy.file.as_ref(), 0, &mut |_, batch| {
@@ -102,7 +104,7 @@ impl PartitionLog {
         let damage = damage.map_err(Error::io("read the copy of", &path))?;
         if end < self.synced_end {
             let reason = damage.unwrap_or_else(|| {
-                format!("it ends at offset {end}, but everything below {} was synced", self.synced_end)
+                format!("the segment ends at offset {end}, but everything below {} was synced", self.synced_end)
             });
             return Err(Error::Corrupt { path, position: active.bytes(), reason });
         }
@@ -112,8 +114,7 @@ impl PartitionLog {
         Ok((active, end))
     }
 
-    /// Removes a segment that a roll had created when the disk failed. It is empty, and the log continues past its base
-    /// offset.
+    /// Removes an empty segment left by a roll that failed, because the active segment will grow past its base offset.
     fn remove_later_segments(&self, active: Offset) -> Result<(), Error> {
         let io = self.disk.io.as_ref();
         for entry in io.list(&self.directory).map_err(Error::io("list", &self.directory))? {
@@ -124,7 +125,8 @@ impl PartitionLog {
         io.sync_dir(&self.directory).map_err(Error::io("sync directory", &self.directory))
     }
 
-    /// Makes `active`, which is synced and has its final name, the last segment.
+    /// Switches the log to `active`, the rewritten copy of its last segment, which must be synced and have its final
+    /// file name.
     fn continue_with(&mut self, active: ActiveSegment, end: Offset, now: Moment) -> Result<(), Error> {
         let mut segments = Vec::clone(&self.shared.segments.load());
         segments.pop();
@@ -143,8 +145,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Restores the state of the producers from the disk, as a start does, because some of their batches are no longer
-    /// in the log.
+    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log.
     pub(super) fn reload_producers(&mut self, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
         self.producers.transactions = Arc::clone(&before.transactions);

@@ -1,4 +1,5 @@
-//! Beginning a new segment, and `segment-checkpoint`: the manifest of the segments that the next start need not read.
+//! Rolls the log to a new segment, and updates the manifest (`segment-checkpoint`), which lists the segments that
+//! recovery does not need to read.
 
 use std::sync::Arc;
 
@@ -14,7 +15,9 @@ impl PartitionLog {
         if self.needs_roll(incoming_bytes, end) { self.roll() } else { Ok(()) }
     }
 
-    /// Whether an append of `incoming_bytes` bytes up to the offset `end` has to begin a new segment.
+    /// Whether the log must roll before an append of `incoming_bytes` bytes that ends at offset `end`. A non-empty
+    /// segment rolls if it would exceed `segment.bytes` or 31-bit relative offsets, is older than `segment.ms`, or has
+    /// a full index.
     pub(super) fn needs_roll(&self, incoming_bytes: u64, end: Offset) -> bool {
         let Some(active) = &self.active else { return false };
         let size = active.bytes();
@@ -26,10 +29,11 @@ impl PartitionLog {
         size > 0 && (is_too_large || is_too_far || is_too_old || active.has_full_index(self.config.index_bytes))
     }
 
-    /// Begins a new segment unless the active one is empty, so that its records can be compacted or deleted.
+    /// Rolls the log, so that the active segment's records can be compacted or deleted. Does nothing if the active
+    /// segment is empty.
     ///
     /// # Errors
-    /// As [`PartitionLog::append`].
+    /// Same as [`PartitionLog::append`].
     pub fn seal_active(&mut self) -> Result<(), Error> {
         self.check_poison()?;
         if self.active.as_ref().is_some_and(|active| active.bytes() > 0) { self.roll() } else { Ok(()) }
@@ -45,15 +49,15 @@ impl PartitionLog {
         self.roll_with_gaps(false)
     }
 
-    /// As [`PartitionLog::roll`]. `may_have_gaps` says whether offsets may be missing in the segment that ends.
+    /// Like [`PartitionLog::roll`]. `may_have_gaps` says whether the segment being sealed may have offset gaps.
     pub(super) fn roll_with_gaps(&mut self, may_have_gaps: bool) -> Result<(), Error> {
         self.finish_active()?;
         let active = self.active.as_ref().ok_or_else(no_active_segment)?;
         let entry = match active.write_indexes(self.disk.io.as_ref(), self.log_end) {
             Ok(entry) => Some(entry),
             Err(error) => {
-                // Missing indexes are built again from the segment.
-                tracing::warn!(%error, "the indexes of a segment were not written");
+                // Missing indexes are rebuilt from the segment.
+                tracing::warn!(%error, "could not write a segment's indexes; they will be rebuilt when needed");
                 None
             }
         };
@@ -79,12 +83,12 @@ impl PartitionLog {
         self.manifest.extend(entry);
         self.recorded_bytes = 0;
         if let Err(error) = self.write_manifest(None) {
-            tracing::warn!(%error, "the manifest lacks a segment; the next start reads this segment");
+            tracing::warn!(%error, "could not update segment-checkpoint; the next startup scans this segment");
         }
         Ok(())
     }
 
-    /// Cuts the active segment to its batches and syncs it. The file of a sealed segment ends with its last batch.
+    /// Truncates the active segment after its last batch and syncs it, because a sealed segment must end with a batch.
     pub(super) fn finish_active(&mut self) -> Result<(), Error> {
         self.check_poison()?;
         let active = self.active.as_mut().ok_or_else(no_active_segment)?;
@@ -98,26 +102,27 @@ impl PartitionLog {
         self.sync_active()
     }
 
-    /// Adds the active segment, all of which is synced, to the manifest. If this fails, the next start reads more.
+    /// Lists the active segment, which must be fully synced, in `segment-checkpoint`, so that recovery need not scan
+    /// it. A failure only makes the next recovery read more.
     pub(super) fn record_active(&mut self) {
         let Some(active) = &self.active else { return };
-        // Also after a failure, so that the next sync does not try again.
+        // Set even if the write fails, so that the next sync does not retry it.
         self.recorded_bytes = active.bytes();
         let entry = active.write_indexes(self.disk.io.as_ref(), self.log_end);
         self.save_grown_producers();
         if let Err(error) = entry.and_then(|entry| self.write_manifest(Some(entry))) {
-            tracing::warn!(%error, "the manifest was not written; the next start reads more of the log");
+            tracing::warn!(%error, "could not write segment-checkpoint; the next startup scans more of the log");
         }
     }
 
-    /// Writes the manifest again.
     pub(crate) fn rewrite_manifest(&mut self) {
         if let Err(error) = self.write_manifest(self.active_entry) {
-            tracing::warn!(%error, "the manifest was not written; the next start reads more of the log");
+            tracing::warn!(%error, "could not write segment-checkpoint; the next startup scans more of the log");
         }
     }
 
-    /// Replaces the manifest by the entries of the sealed segments that the log still has, and `active`.
+    /// Rewrites `segment-checkpoint` with an entry for each remaining sealed segment, and `active` for the active
+    /// segment.
     ///
     /// # Errors
     /// [`Error::Io`].

@@ -1,9 +1,9 @@
-//! The transactions of a log on its disk.
+//! Saves a log's transaction state to disk, and restores it during recovery.
 //!
-//! An append changes them only in memory. A segment's `.txnindex` is written with its other indexes, and before each
-//! `.idempotency` file. That file has the open transactions, and the length and CRC of each index. A start takes the
-//! aborts from the indexes, and reads the batches after the file's offset. If the file or an index is lost or wrong,
-//! the start reads the headers of the whole log.
+//! An append changes the state only in memory. A segment's `.txnindex` is written together with its other indexes, and
+//! before each `.idempotency` file. The `.idempotency` file holds the open transactions, and the length and CRC of each
+//! `.txnindex`. Recovery loads the aborted transactions from the indexes, and reads the batches after the file's
+//! offset. If the file or an index is lost or damaged, recovery reads all batch headers in the log.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ impl PartitionLog {
         for batch in batches {
             transactions.note(&batch.header, batch.outcome());
         }
-        // No start begins with a lower high watermark.
+        // State below the saved high watermark can be dropped, because a restart never starts with a lower one.
         if batches.iter().any(|batch| batch.header.is_marker())
             && let Some(saved) = self.checkpoints.high_watermark.try_find()
         {
@@ -35,7 +35,8 @@ impl PartitionLog {
         }
     }
 
-    /// Forgets the aborts below `end`. The list of segments has no aborted batch there any more.
+    /// Forgets the aborted transactions whose abort marker is below `end`. Their batches must already have been removed
+    /// from the log.
     pub(super) fn forget_aborts_below(&mut self, end: Offset) {
         let mut transactions = self.shared.transactions.write();
         transactions.aborted.remove_below(end);
@@ -44,10 +45,11 @@ impl PartitionLog {
         self.producer_files.stale_indexes.extend(std::mem::replace(&mut transactions.indexes, kept).into_keys());
     }
 
-    /// Brings each `.txnindex` up to date. Returns whether all are. The log is synced.
+    /// Brings each segment's aborted transaction index (`.txnindex`) up to date, and returns whether that succeeded.
+    /// The log must be synced.
     pub(super) fn write_abort_indexes(&mut self) -> bool {
         let written = self.try_write_abort_indexes();
-        written.inspect_err(|error| tracing::warn!(%error, "the aborted transactions were not saved")).is_ok()
+        written.inspect_err(|error| tracing::warn!(%error, "could not write the aborted transaction index")).is_ok()
     }
 
     fn try_write_abort_indexes(&mut self) -> Result<(), Error> {
@@ -84,7 +86,9 @@ impl PartitionLog {
         self.directory.join(file_name(base, INDEX_SUFFIX))
     }
 
-    /// Begins with the state that was `saved` at the offset `at`, if it can be used; otherwise at the first segment.
+    /// Starts rebuilding the transaction state, continuing from the state `saved` at offset `at`. The rebuild starts at
+    /// the first segment instead if there is no saved state, `at` precedes that segment, or a `.txnindex` does not
+    /// match its saved checksum.
     pub(super) fn begin_replay(&mut self, saved: Option<Transactions>, at: Offset) -> Result<Replay, Error> {
         let first = self.shared.segments.load().first().map_or(self.log_end, |first| first.base);
         let had_transactions = saved.as_ref().is_some_and(Transactions::is_used)
@@ -108,17 +112,19 @@ impl PartitionLog {
         })
     }
 
-    /// The state after `offsets`, which have had no transaction. The file does not say where their records end.
+    /// Builds the transaction state of a log that has no transactions in `offsets`. The state includes the offset after
+    /// the last record, which is not saved on disk, so this searches the log for it.
     fn without_transactions(&self, offsets: Range<Offset>) -> Result<Transactions, Error> {
         let end = offsets.end;
         match self.reader().find_records_end(offsets) {
-            // A damaged batch may have records. Its readers get the error.
+            // Assume that a damaged batch has records, so that readers reach it and get the error.
             Err(error) if error.is_damage() => Ok(Transactions::starting_at(end)),
             records_end => Ok(Transactions::ending_with(records_end?..end)),
         }
     }
 
-    /// Adds the entries of the indexes from the segment at `first` on. `None` if an index is not as it was saved.
+    /// Loads the `.txnindex` entries of the segments from `first` on into `saved`. Returns `None` if an index does not
+    /// match its saved checksum.
     fn with_aborts(&mut self, mut saved: Transactions, first: Offset) -> Result<Option<Transactions>, Error> {
         let segments = self.shared.segments.load_full();
         let mut stale = self.producer_files.stale_indexes.clone();
@@ -132,7 +138,7 @@ impl PartitionLog {
                 length => length?,
             };
             if length.is_none() || segments.binary_search_by_key(base, |segment| segment.base).is_err() {
-                tracing::warn!(path = %path.display(), "the index is lost or damaged; it is made again from the log");
+                tracing::warn!(path = %path.display(), "the index is lost or damaged; it will be rebuilt from the log");
                 return Ok(None);
             }
             if length == Some(sum.bytes) {
@@ -145,7 +151,8 @@ impl PartitionLog {
     }
 }
 
-/// Adds the entries that `sum` describes to `aborted`. Returns the file's length; `None` if it has other entries.
+/// Reads a segment's aborted transaction index (`.txnindex`), and adds to `aborted` the leading entries that the saved
+/// checksum `sum` covers. Returns the file's length, or `None` if the checksum does not match.
 fn read_index(
     io: &dyn Io,
     path: &Path,
@@ -172,7 +179,7 @@ fn read_index(
     Ok((crc == sum.crc).then_some(length))
 }
 
-/// Restores the transactions from the batches that the saved state lacks.
+/// Rebuilds a log's transaction state during recovery, by reading the batches written after the state was last saved.
 pub(super) struct Replay {
     transactions: Transactions,
     /// The base offset of the first segment.
@@ -180,7 +187,8 @@ pub(super) struct Replay {
     high_watermark: Offset,
     /// Whether the log was compacted. During a truncation, even its active segment may have gaps.
     may_have_gaps: bool,
-    /// The offset of the saved state, if it is used.
+    /// The offset of the saved transaction state from which the rebuild continues; `None` if it starts at the first
+    /// segment.
     resumed_at: Option<Offset>,
     had_transactions: bool,
     /// Whether compaction may have removed the marker of a transaction that is open in the saved state.
@@ -189,14 +197,14 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// The offset of the next batch.
+    /// The offset of the next batch that the rebuild of the transaction state expects.
     pub(super) fn end(&self) -> Offset {
         self.transactions.end()
     }
 
-    /// Notes the batch at `position`, which begins with the bytes `front`.
+    /// Updates the transaction state for the batch at `position`. `front` holds the batch's leading bytes.
     pub(super) fn note(&mut self, segment: &Segment, header: &BatchHeader, position: u64, front: &[u8]) {
-        // The index leads to earlier batches. After them, an offset that is too low is damage.
+        // An index lookup may start at earlier batches, which are skipped. Later on, too low an offset means damage.
         if header.last_offset() < self.end() && self.resumed_at == Some(self.end()) {
             return;
         }
@@ -217,7 +225,8 @@ impl Replay {
         self.damage.get_or_insert(error);
     }
 
-    /// Returns whether all batches have to be read once more.
+    /// Discards the saved transaction state if compaction may have removed the marker of a transaction that it lists as
+    /// open. Returns true in that case, and the caller must rebuild the state from all of the log's batches.
     pub(super) fn begin_again_if_outdated(&mut self) -> bool {
         if self.is_outdated {
             self.transactions = Transactions::starting_at(self.first);
@@ -226,27 +235,33 @@ impl Replay {
         self.is_outdated
     }
 
-    /// Whether a log with transactions was read from its first segment on.
+    /// Whether the log has transactions and their state was rebuilt from the whole log instead of from a saved state.
     pub(super) fn is_rebuilt(&self) -> bool {
         self.had_transactions && self.resumed_at.is_none()
     }
 
-    /// The state at `log_end`.
+    /// Returns the transaction state at `log_end`.
     ///
     /// # Errors
-    /// The first damage in a log with transactions. It may hide an abort, and readers would get its records.
+    /// The first damage found, if the log has transactions. The damage could hide an abort marker, and readers would
+    /// then receive aborted records.
     pub(super) fn finish(self, log_end: Offset) -> Result<Transactions, Error> {
         if !self.had_transactions {
             let is_complete = self.damage.is_none() && self.end() == log_end;
             return Ok(if is_complete { self.transactions } else { Transactions::starting_at(log_end) });
         }
         let Some(damage) = self.damage else { return Ok(self.transactions) };
-        tracing::error!(%damage, "the outcomes of transactions cannot be read; `log repair --truncate` cuts the log there");
+        tracing::error!(
+            %damage,
+            "the outcomes of transactions cannot be read; run `tidegate log repair --truncate` to truncate the log \
+             at the damage"
+        );
         Err(damage)
     }
 }
 
-/// What a marker says. The CRC is also checked if one wrong bit may have turned a marker into another batch.
+/// Returns whether a transaction marker commits or aborts, or `None` for any other batch. The CRC is checked for
+/// markers, and for batches that could be a marker with one flipped bit.
 fn outcome_of(header: &BatchHeader, front: &[u8]) -> Result<Option<Outcome>, String> {
     let may_be_marker = header.is_control() || header.is_transactional() && header.producer().is_none();
     if !may_be_marker {

@@ -1,4 +1,4 @@
-//! Trimming: deleting a log's oldest records for good.
+//! Trims a log: permanently deletes the records below an offset.
 //!
 //! ```text
 //!   trim_to(N)               1 save the state of the producers     so that deleted requests still count as duplicates
@@ -8,9 +8,10 @@
 //!   RemovedSegments::remove  5 remove the files, sync the directory
 //! ```
 //!
-//! A crash before step 3 has finished leaves the old start or the new one. A crash after it leaves the new start, and
-//! files that the next start removes. The checkpoint alone says which files go, so they are not renamed before they are
-//! removed. Readers of a removed segment hold its open file and read on.
+//! After a crash before step 3 completes, the log start offset is either the old or the new one. After a later crash it
+//! is the new one, and recovery removes any leftover files. The checkpoint alone determines which files are obsolete,
+//! so they need not be renamed before removal. Readers of a removed segment keep its file open and can continue
+//! reading.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,15 +25,15 @@ use crate::io::Io;
 use crate::producer_state::kafka_snapshot;
 use crate::segment::list::SegmentList;
 
-/// Segments that a trim has taken out of a log. Their files stay until [`RemovedSegments::remove`], or until the next
-/// start.
+/// Segments that were dropped from a log because its start offset advanced. Their files stay until
+/// [`RemovedSegments::remove`], or until the next startup.
 #[derive(Debug)]
 #[must_use = "the files of trimmed segments have to be removed, on a thread that may block"]
 pub struct RemovedSegments {
     io: Arc<dyn Io>,
     directory: PathBuf,
     shared: Arc<SegmentList>,
-    /// Names, not open files: an open file keeps its space.
+    /// The files to remove. They are held as paths, because an open file would keep its disk space allocated.
     paths: Vec<PathBuf>,
 }
 
@@ -46,7 +47,7 @@ impl RemovedSegments {
     /// directory.
     ///
     /// # Errors
-    /// [`Error::Io`]; the next start removes the remaining files.
+    /// [`Error::Io`]; the next startup removes the remaining files.
     pub fn remove(self) -> Result<(), Error> {
         if self.paths.is_empty() {
             return Ok(());
@@ -55,7 +56,7 @@ impl RemovedSegments {
         // After a truncation a new segment may have the name of a trimmed one.
         let segments = self.shared.segments.load_full();
         for path in self.paths.iter().filter(|path| segments.iter().all(|segment| segment.path != **path)) {
-            // The log first: it takes the most space, and indexes without a log do no harm.
+            // Remove the `.log` file first: it uses the most space, and leftover indexes are harmless.
             for suffix in ["log", "index", "timeindex", "txnindex", kafka_snapshot::SUFFIX] {
                 remove_if_there(self.io.as_ref(), &path.with_extension(suffix))?;
             }
@@ -65,15 +66,17 @@ impl RemovedSegments {
 }
 
 impl PartitionLog {
-    /// Deletes all records below `to`, which is at most the log's end. When this returns, no reader starts below `to`,
-    /// also after a crash. A log start above `to` stays. The active segment stays, even if all its records are deleted.
+    /// Deletes all records below `to`, which must not exceed the log end offset. When this returns, no read starts
+    /// below `to`, even after a crash. The log start offset never moves back. The active segment is kept even if all
+    /// its records are deleted.
     ///
-    /// If the disk has no space for the state of the producers, a crash may lose it. The trim goes on, since nothing
-    /// else frees space.
+    /// If there is no disk space to save the producer state, the deletion proceeds anyway, because it is the only way
+    /// to free space. A crash may then lose that state.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full, or the process has no file handle left: the log start is unchanged, and the
-    /// log goes on. Any other error poisons the log. In both cases the log may start at `to` after the next start.
+    /// [`Error::Io`] if the disk is full or the process is out of file descriptors; the log start offset is unchanged,
+    /// and the log remains writable. After any other error, the log rejects writes. In both cases the log may start at
+    /// `to` after a restart.
     pub fn trim_to(&mut self, to: Offset) -> Result<RemovedSegments, Error> {
         assert!(to <= self.log_end, "a trim ends within the log");
         self.check_poison()?;
@@ -99,13 +102,14 @@ impl PartitionLog {
         if self.epochs.cut_start(to)
             && let Err(error) = self.epochs.write(self.disk.io.as_ref(), &self.directory)
         {
-            // The next start removes them.
+            // The next startup removes the obsolete epochs.
             tracing::warn!(%error, "the leader epochs of deleted records were not removed");
         }
         Ok(())
     }
 
-    /// Takes the segments that end before the log start out of the list.
+    /// Removes the sealed segments that lie entirely below the log start offset from the log, and returns their files
+    /// for deletion.
     fn drop_trimmed(&mut self) -> RemovedSegments {
         let mut segments = Vec::clone(&self.shared.segments.load());
         let count = trimmed_count(segments.len(), |i| segments[i].base, self.log_start());
@@ -114,9 +118,10 @@ impl PartitionLog {
             let first = segments[0].base;
             self.shared.segments.store(Arc::new(segments));
             self.forget_aborts_below(first);
-            // Before the files go: a segment that has an entry and no file counts as lost.
+            // Update the manifest before the files are removed, because an entry without a file counts as a lost
+            // segment.
             if let Err(error) = self.write_manifest(self.active_entry) {
-                tracing::warn!(%error, "the manifest still has trimmed segments");
+                tracing::warn!(%error, "could not remove trimmed segments from segment-checkpoint");
             }
         }
         let io = Arc::clone(&self.disk.io);
@@ -125,13 +130,14 @@ impl PartitionLog {
     }
 }
 
-/// How many of the first segments have no record from `start` on. A segment ends where the next one begins; the last
-/// one is never counted.
+/// Counts the leading segments that lie entirely below `start`. A segment ends where the next one starts, so the last
+/// segment is never counted.
 fn trimmed_count(segments: usize, base: impl Fn(usize) -> Offset, start: Offset) -> usize {
     (1..segments).take_while(|next| base(*next) <= start).count()
 }
 
-/// Removes the files that an earlier trim has left, and their segments from `bases`. `bases` is sorted and not empty.
+/// Removes the files of leftover segments below the log start offset, and drops those segments from `bases`. `bases` is
+/// sorted and not empty.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -155,7 +161,8 @@ pub(crate) fn remove_leftovers(
     Ok(())
 }
 
-/// The given segments, which are sorted, without those that a log starting at `start` no longer needs.
+/// Returns the sorted `segments` without those that lie entirely below the log start offset `start`. The last segment
+/// is always kept.
 pub(crate) fn without_trimmed<T>(mut segments: Vec<(Offset, T)>, start: Offset) -> Vec<(Offset, T)> {
     segments.drain(..trimmed_count(segments.len(), |i| segments[i].0, start));
     segments

@@ -1,8 +1,8 @@
-//! Removing records from the end of a log, or all of them: what a follower does before it copies the leader's log.
+//! Truncates a log: removes records from its end, or all records. A follower does this before it replicates from a
+//! leader.
 //!
-//! The steps on the disk are those of [`super::truncate_files`]. The truncated segment never becomes the active one
-//! again. The log continues in a new segment, since the truncated one may have gaps, and readers may still read its old
-//! end.
+//! [`super::truncate_files`] describes the steps on disk. The log continues in a new segment and never appends to the
+//! truncated one, because that segment may have offset gaps, and readers may still be reading its old end.
 
 use std::sync::Arc;
 
@@ -22,24 +22,24 @@ use crate::segment::{ActiveSegment, Segment};
 /// The part of a log that a truncation keeps.
 #[derive(Default)]
 struct KeptPart {
-    /// Segments before `last`.
+    /// The segments that the truncation keeps whole. They precede `last`.
     before: Vec<Arc<Segment>>,
     /// The batches that remain of the last segment. `None` if no batch remains.
     last: Option<ActiveSegment>,
 }
 
 impl PartitionLog {
-    /// Removes all records from `end` on. Batches are never split: if `end` lies within a batch, the whole batch goes.
-    /// If no record remains, the log is as after [`PartitionLog::begin_at`]. With `end` at or behind the log's end, no
-    /// record goes, but an epoch without records at the log's end does.
+    /// Removes all records at or above `end`. Batches are never split: if `end` lies within a batch, the whole batch is
+    /// removed. If no record remains, the result is the same as for [`PartitionLog::begin_at`]. If `end` is at or
+    /// beyond the log end offset, no record is removed, but a trailing leader epoch without records is.
     ///
-    /// When this returns, the truncation is durable and [`PartitionLog::log_end`] is the new end. Readers that still
-    /// read removed records either get them or find the log as it is now. A running compaction is cancelled. Blocks for
-    /// as long as it takes to remove the files.
+    /// When this returns, the truncation is durable and [`PartitionLog::log_end`] is the new end. A concurrent read
+    /// sees either the removed records or the truncated log. A running compaction is cancelled. Blocks until the files
+    /// are removed.
     ///
     /// # Errors
-    /// [`Error::Io`] if the truncation could not begin; the log is as it was. [`Error::Poisoned`] if it could not be
-    /// finished: then [`PartitionLog::repair`] finishes it, or the next start.
+    /// [`Error::Io`] if the truncation could not start; the log is unchanged. [`Error::Poisoned`] if it could not be
+    /// completed; [`PartitionLog::repair`] or the next startup then completes it.
     pub fn truncate_to(&mut self, end: Offset) -> Result<(), Error> {
         self.check_poison()?;
         if end >= self.log_end {
@@ -51,7 +51,7 @@ impl PartitionLog {
             }
             return Ok(());
         }
-        // What remains is never written again, so it must be on the disk.
+        // The remaining part of the segment is never written again, so it must be synced now.
         self.sync()?;
         self.finish_replacing()?;
         let (kept, end) = self.kept_below(end)?;
@@ -64,18 +64,17 @@ impl PartitionLog {
         }
     }
 
-    /// Removes all records. The log is empty afterwards, and its next offset is `start`, which may lie before, within
-    /// or behind the log.
+    /// Removes all records and restarts the log at offset `start`, which may lie before, within or after the old log.
     ///
     /// # Errors
-    /// As [`PartitionLog::truncate_to`].
+    /// Same as [`PartitionLog::truncate_to`].
     pub fn begin_at(&mut self, start: Offset) -> Result<(), Error> {
         self.check_poison()?;
         self.truncate(Truncation { end: start, last: None }, KeptPart::default())
     }
 
-    /// Makes sure that all segments of the log have their final names: gives it to a compacted segment that the log
-    /// uses already, and removes one that it does not use.
+    /// Cleans up after an unfinished compaction: a `.log.swap` file gets its final name if the log already uses it, and
+    /// is removed otherwise.
     fn finish_replacing(&mut self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         let _files = shared.lock_files();
@@ -88,7 +87,7 @@ impl PartitionLog {
         if !self.has_abandoned_swap {
             return finish_interrupted(io.as_ref(), &self.directory);
         }
-        // Before the file goes: with the file, the next start removes the entry that describes it.
+        // Remove the swap file's manifest entry first, because recovery drops that entry only if the file exists.
         let segments = shared.segments.load_full();
         self.manifest.retain(|entry| {
             segments.iter().any(|segment| segment.base == entry.base && segment.bytes() == entry.bytes)
@@ -100,7 +99,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The whole batches below `end`, and the offset behind them.
+    /// Returns the part of the log whose batches lie entirely below `end`, and that part's end offset.
     fn kept_below(&self, mut end: Offset) -> Result<(KeptPart, Offset), Error> {
         let segments = self.shared.segments.load_full();
         for (place, segment) in segments.iter().enumerate().rev() {
@@ -116,12 +115,12 @@ impl PartitionLog {
         Ok((KeptPart::default(), end))
     }
 
-    /// The batches of a segment that end before `end`, with their indexes, and the offset behind them.
+    /// Returns the part of a segment whose batches lie entirely below `end`, with its indexes and its end offset.
     fn part_of(&self, segment: &Segment, end: Offset) -> Result<(ActiveSegment, Offset), Error> {
         let opened = segment.open()?;
         let before = end.since(segment.base);
-        // Reading begins at the last indexed batch that remains. The timestamps of a compacted segment are not all in
-        // its index.
+        // Start reading at the last indexed batch that is kept. A compacted segment is read from its start, because its
+        // index does not reflect all timestamps.
         let indexed = if segment.may_have_gaps() { None } else { opened.index.floor(before.saturating_sub(1)) };
         let (index, times) = match indexed {
             Some(entry) => (opened.index.before(u64::from(entry.relative)), opened.times.before(before)),
@@ -158,7 +157,7 @@ impl PartitionLog {
         }
     }
 
-    /// Begins a truncation on the disk and in memory, and finishes it.
+    /// Carries out a truncation: records it on disk, updates the log in memory, and then changes the files.
     fn truncate(&mut self, truncation: Truncation, kept: KeptPart) -> Result<(), Error> {
         if self.journal.is_unsettled {
             self.sync()?;
@@ -171,7 +170,7 @@ impl PartitionLog {
             return written;
         }
         let KeptPart { before: mut segments, last } = kept;
-        // Readers get the sealed segment. It is the same as the one that the log seals when it begins the next.
+        // Readers get a sealed segment, identical to the one that the following roll will produce.
         segments.extend(last.as_ref().map(|last| last.seal(&self.disk, truncation.end, None, self.has_gaps())));
         let last_base = last.as_ref().map_or(Offset::ZERO, |last| last.shared().base);
         self.manifest.retain(|entry| entry.base < last_base);
@@ -194,7 +193,7 @@ impl PartitionLog {
         self.poison_unless(finished)
     }
 
-    /// Finishes a truncation that has failed before.
+    /// Completes a truncation that failed partway in an earlier attempt.
     pub(super) fn finish_truncation(&mut self, now: Moment) -> Result<(), Error> {
         let Some(truncation) = self.truncation else { return Ok(()) };
         let shared = Arc::clone(&self.shared);
@@ -204,10 +203,11 @@ impl PartitionLog {
         self.poison_unless(finished)
     }
 
-    /// Steps 3 to 8 of [`super::truncate_files`].
+    /// Changes the checkpoints and segment files for a truncation that is already recorded on disk (steps 3 to 8 of
+    /// [`super::truncate_files`]).
     fn finish_steps(&mut self, truncation: Truncation, now: Moment) -> Result<(), Error> {
         let io = Arc::clone(&self.disk.io);
-        // False if an earlier attempt has come as far as the new segment.
+        // False if an earlier attempt has already created the new segment.
         let is_to_cut = self.active.as_ref().is_none_or(|active| active.shared().base < self.log_end);
         if is_to_cut {
             truncation.remove_later(io.as_ref(), &self.directory, &self.checkpoints)?;
@@ -229,7 +229,7 @@ impl PartitionLog {
                 self.active = Some(next);
             }
         }
-        // Before the roll, which may save the state of the producers.
+        // Reload before the roll, which may save the producer state.
         self.reload_producers(now)?;
         if truncation.last.is_some() && is_to_cut {
             self.roll_with_gaps(self.has_gaps())?;
@@ -240,7 +240,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// A log whose truncation is not finished must take no records: the next start would remove them.
+    /// Makes the log reject writes if the truncation failed, because the next startup would complete the truncation and
+    /// remove any records appended in the meantime.
     fn poison_unless(&mut self, finished: Result<(), Error>) -> Result<(), Error> {
         finished.map_err(|error| if self.is_writable() { self.poison(&error) } else { error })
     }

@@ -1,18 +1,19 @@
-//! Truncating the files of a log, so that a crash at any moment leaves the old log or the truncated one.
+//! Truncates a log's files so that a crash at any moment leaves either the old log or the truncated log.
 //!
-//! A truncation changes several files, and most states between two changes are not valid logs: a compacted segment has
-//! gaps and must not be the last one. So the file `truncation-checkpoint` is written first and names what the log
-//! keeps. A start that finds this file finishes the truncation before it reads the log.
+//! A truncation changes several files, and most intermediate states are not valid logs. For example, a compacted
+//! segment has offset gaps and must not be the last segment. The file `truncation-checkpoint` is therefore written
+//! first, and describes what the log keeps. If recovery finds this file, it finishes the truncation before it reads the
+//! log.
 //!
 //! | step | on the disk | a crash after this step leaves |
 //! |---|---|---|
 //! | 1 | the log is synced, and its groups in the journal are void | the old log |
-//! | 2 | `truncation-checkpoint` is written, synced and renamed | the truncated log: the next start repeats 3 to 8 |
+//! | 2 | `truncation-checkpoint` is written, synced and renamed | the truncated log: recovery repeats 3 to 8 |
 //! | 3 | recovery point, high watermark, log start and first dirty offset are lowered in their checkpoints | the same |
 //! | 4 | later segments leave `segment-checkpoint`, later epochs leave `leader-epoch-checkpoint` | the same |
 //! | 5 | the files of later segments are removed | the same |
-//! | 6 | the last remaining segment is cut and synced | the same |
-//! | 7 | files of producers with removed records are removed; an empty segment is created at the new end | the same |
+//! | 6 | the last remaining segment is truncated and synced | the same |
+//! | 7 | producer state files beyond the new end are removed; an empty segment is created at the new end | the same |
 //! | 8 | `truncation-checkpoint` is removed, and the directory is synced | the truncated log |
 //!
 //! No record is appended before step 8. The file has four lines: the version, the log's new end, base offset and bytes
@@ -33,28 +34,28 @@ use crate::segment::ActiveSegment;
 use crate::segment::disk::Disk;
 use crate::segment::manifest::{self, ManifestEntry};
 
-/// The file's name.
 pub(crate) const FILE: &str = "truncation-checkpoint";
 
-/// What a truncation keeps of a log.
+/// Describes the part of a log that a truncation keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Truncation {
-    /// The next offset to be assigned afterwards.
+    /// The log end offset after the truncation.
     pub(crate) end: Offset,
     /// The last segment that keeps records. `None` if the log becomes empty.
     pub(crate) last: Option<KeptSegment>,
 }
 
-/// The last segment that keeps records.
+/// The last segment that still has records after a truncation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeptSegment {
     pub(crate) base: Offset,
-    /// The file's length afterwards.
+    /// The file's length after the truncation.
     pub(crate) bytes: u64,
 }
 
 impl Truncation {
-    /// Step 2: from here on, the next start finishes the truncation.
+    /// Saves the planned truncation in `truncation-checkpoint` before any segment changes, so that recovery can finish
+    /// the truncation after a crash.
     ///
     /// # Errors
     /// [`Error::Io`]. The file may exist all the same; [`forget`] removes it.
@@ -92,17 +93,17 @@ impl Truncation {
             }
         };
         let parsed = Self { end, last };
-        // Compares version and CRC as well.
+        // Comparing the encoded text also verifies the version and the CRC.
         (parsed.to_text() == text).then_some(parsed)
     }
 
-    /// Whether all that a manifest entry describes remains.
+    /// Whether the truncation keeps all data that this entry of `segment-checkpoint` describes.
     fn keeps(&self, known: &ManifestEntry) -> bool {
         self.last.is_some_and(|last| known.base < last.base || known.base == last.base && known.bytes <= last.bytes)
     }
 
-    /// Whether a file belongs to a segment that goes. If the log becomes empty, the files of producers go, too: they
-    /// may include records that the new leader never had.
+    /// Whether the truncation removes the file `name`. If the log becomes empty, the producer state files are removed
+    /// too, because they may cover records that the new leader never had.
     fn removes(&self, name: &str) -> bool {
         let Some(last) = self.last else {
             return name
@@ -113,12 +114,13 @@ impl Truncation {
         !is_of_producers && parse_any_file_name(name).is_some_and(|base| base > last.base)
     }
 
-    /// Removes the epochs of records that go. Returns whether anything has changed.
+    /// Removes the leader epochs of the truncated records. Returns whether anything changed.
     pub(crate) fn truncate_epochs(&self, epochs: &mut LeaderEpochs) -> bool {
         epochs.truncate(if self.last.is_some() { self.end } else { Offset::ZERO })
     }
 
-    /// Steps 3 to 5. Can be repeated.
+    /// Lowers the checkpointed offsets to the truncated log's end, and removes the segments after that end. Safe to
+    /// repeat.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -146,7 +148,8 @@ impl Truncation {
     }
 }
 
-/// Step 8, also for a truncation that was not begun.
+/// Removes `truncation-checkpoint`, the file that tells recovery to finish a truncation. Called when a truncation is
+/// complete, or is abandoned before it has changed the log.
 ///
 /// # Errors
 /// [`Error::Io`]. The file may still exist.
@@ -155,11 +158,11 @@ pub(crate) fn forget(io: &dyn Io, directory: &Path) -> Result<(), Error> {
     io.sync_dir(directory).map_err(Error::io("sync directory", directory))
 }
 
-/// Finishes a truncation that a crash has interrupted. The producers' files are left to [`crate::PartitionLog`], which
-/// removes those behind the log's end.
+/// Finishes a truncation that a crash interrupted. [`crate::PartitionLog`] later removes the producer state files
+/// beyond the log end offset.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the file or the segment to be cut is damaged; [`Error::Io`].
+/// [`Error::Corrupt`] if the file or the segment to be truncated is damaged; [`Error::Io`].
 pub(crate) fn finish_interrupted(disk: &Disk, directory: &Path, checkpoints: &LogCheckpoints) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let Some(truncation) = Truncation::read(io, directory)? else { return Ok(()) };
@@ -174,7 +177,7 @@ pub(crate) fn finish_interrupted(disk: &Disk, directory: &Path, checkpoints: &Lo
     Ok(())
 }
 
-/// Step 6.
+/// Truncates the last segment that a log truncation keeps to `bytes` bytes, and syncs it.
 fn cut(disk: &Disk, directory: &Path, KeptSegment { base, bytes }: KeptSegment) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let path = directory.join(file_name(base, "log"));
@@ -185,7 +188,7 @@ fn cut(disk: &Disk, directory: &Path, KeptSegment { base, bytes }: KeptSegment) 
         return Err(Error::Corrupt { path, position: length, reason });
     }
     if disk.suspects.contains(io, directory)? {
-        // After a failed sync another one would write nothing.
+        // Copy the segment, because after a failed sync another sync would write nothing.
         return RewrittenSegment::copy(io, directory, base, file.as_ref(), bytes)?.install(io, directory, base);
     }
     file.set_len(bytes).map_err(Error::io("truncate", &path))?;
@@ -200,7 +203,7 @@ mod tests {
     use super::*;
     use crate::io::Faulty;
 
-    /// A truncation survives writing and reading; a file that was cut or has one wrong bit is refused.
+    /// A truncation survives writing and reading; a file that was truncated or has one wrong bit is rejected.
     #[test]
     fn a_damaged_file_is_refused() {
         let offset = |n| Offset::new(n).unwrap();

@@ -1,8 +1,8 @@
-//! The idempotency keys that a partition remembers, in the order of their arrival, each with the offset of its records.
+//! Remembers a partition's idempotency keys in arrival order, each with the offset of its records.
 //!
-//! A key needs 24 bytes and 5 bytes in a hash table that is at least half full. It is removed when the window since its
-//! arrival is over, or when there are too many keys. [`IdempotencyKeys::remembered_ms`] then says how much of the window is
-//! left.
+//! A key uses 24 bytes, plus 5 bytes in a hash table that is at least half full. It expires when the idempotency window
+//! has passed since its arrival, or is evicted earlier if there are too many keys. [`IdempotencyKeys::remembered_ms`]
+//! then reports the shortened window.
 
 use std::collections::VecDeque;
 
@@ -13,27 +13,28 @@ use tidegate_types::producer_id::ProducerId;
 /// How long a partition remembers idempotency keys, and how many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IdempotencyConfig {
-    /// `idempotency.window.ms`
+    /// `idempotency.window.ms`: how long a key is remembered.
     pub window_ms: i64,
-    /// `idempotency.window.entries`
+    /// `idempotency.window.entries`: the maximum number of keys in a partition.
     pub entries_max: usize,
 }
 
 /// A remembered idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IdempotencyEntry {
-    /// The producer id that is derived from the key.
+    /// A hash of the idempotency key, which is stored as the producer id in batch headers.
     pub id: i64,
-    /// A hash of the request body, 31 bits.
+    /// A 31-bit hash of the request body, stored as the sequence in batch headers. It tells a retry from a reuse of the
+    /// key for other records.
     pub sequence: i32,
-    /// The offset of the first record.
+    /// The offset of the first record that was written with this key.
     pub offset: Offset,
     /// When the records arrived, in ms since 1970-01-01 UTC. 44 bits are enough until 2527.
     pub arrival: i64,
 }
 
-/// An entry in memory and in files: the id; 53 bits of the offset and the upper 11 of the arrival; the lower 33 of the
-/// arrival and the sequence.
+/// A bit-packed entry, as stored in memory and in files. Word 0 is the id. Word 1 holds the offset (53 bits) and the
+/// upper 11 bits of the arrival time. Word 2 holds the lower 33 bits of the arrival time, and the sequence.
 pub(super) type Packed = [u64; 3];
 
 const ARRIVAL_LOW_BITS: u32 = 33;
@@ -49,7 +50,7 @@ impl IdempotencyEntry {
         [self.id.cast_unsigned(), place, rest]
     }
 
-    /// `None` if the bits are not those of an entry.
+    /// Decodes a bit-packed entry. Returns `None` if it is invalid.
     pub(super) fn unpack([id, place, rest]: Packed) -> Option<Self> {
         let arrival = (place & ((1 << ARRIVAL_HIGH_BITS) - 1)) << ARRIVAL_LOW_BITS | rest >> SEQUENCE_BITS;
         let sequence = i32::try_from(rest & ((1 << SEQUENCE_BITS) - 1)).ok()?;
@@ -70,47 +71,46 @@ pub struct IdempotencyKeys {
     rules: IdempotencyConfig,
     /// Entries in the order of their arrival.
     ring: VecDeque<Packed>,
-    /// The number of the first entry in the ring. The following entries have the following numbers, which wrap around.
+    /// The serial number of the first entry in `ring`. Entries are numbered consecutively, with wraparound.
     first: u32,
-    /// The numbers of the entries, by id.
+    /// Maps each key's id (a hash of the key) to the serial number of its entry in `ring`.
     places: HashTable<u32>,
-    /// The last arrival of the keys that were removed before the end of the window.
+    /// The arrival time of the newest idempotency key that was evicted before it expired. Retries of requests up to
+    /// that time may no longer be recognised.
     let_go: Option<i64>,
     now: i64,
 }
 
-/// Ids are hashes, so they need no further hashing.
+/// Returns the hash table's hash for a key's id. The id is already a hash, so its bits are only rotated.
 fn hash(id: u64) -> u64 {
-    // The hash table uses the upper bits first. Two of them are equal in all ids.
+    // The hash table relies on the top bits, but the top two bits are the same in all ids.
     id.rotate_left(2)
 }
 
 impl IdempotencyKeys {
-    /// Memory that counts for a key: 24 bytes in the ring, 6 to 11 in the table, and up to half as much in spare
-    /// capacity.
+    /// The estimated memory use of one idempotency key: 24 bytes for its entry, 6 to 11 bytes in the hash table, and up
+    /// to 50% more for unused capacity.
     pub(super) const KEY_BYTES: usize = 48;
 
-    /// No keys, at `now`, in ms.
+    /// Creates an empty set of idempotency keys. `now` is the current time, in ms.
     pub fn new(rules: IdempotencyConfig, now: i64) -> Self {
         Self { rules, ring: VecDeque::new(), first: 0, places: HashTable::new(), let_go: None, now }
     }
 
-    /// The number of keys.
     pub fn len(&self) -> usize {
         self.ring.len()
     }
 
-    /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
         self.ring.is_empty()
     }
 
-    /// Changes the window and the number of keys, at once.
+    /// Changes how long and how many idempotency keys are remembered, with immediate effect.
     pub fn set_rules(&mut self, rules: IdempotencyConfig) {
         self.rules = rules;
     }
 
-    /// Sets the time, in ms. An earlier time than before is ignored.
+    /// Sets the current time, in ms, against which idempotency keys expire. The time never moves back.
     pub fn advance(&mut self, now: i64) {
         self.now = self.now.max(now);
         let oldest = self.now.saturating_sub(self.rules.window_ms);
@@ -120,7 +120,7 @@ impl IdempotencyKeys {
         self.keep(self.rules.entries_max);
     }
 
-    /// Removes the oldest keys until there are at most `most`.
+    /// Removes the oldest idempotency keys until there are at most `most`.
     pub(super) fn keep(&mut self, most: usize) {
         while self.ring.len() > most {
             self.let_oldest_go();
@@ -136,7 +136,7 @@ impl IdempotencyKeys {
         }
     }
 
-    /// Moves all times by `by` ms, after a jump of the wall clock.
+    /// Shifts the idempotency keys' arrival times by `by` ms after a wall clock jump, so that their ages stay the same.
     pub(super) fn shift(&mut self, by: i64) {
         self.now = self.now.saturating_add(by);
         self.let_go = self.let_go.map(|let_go| let_go.saturating_add(by));
@@ -147,12 +147,13 @@ impl IdempotencyKeys {
         }
     }
 
-    /// Notes that earlier keys may be unknown.
+    /// Notes that idempotency keys which arrived before now may have been lost. `remembered_ms`, which reports how far
+    /// back duplicates are detected, then counts from now.
     pub(super) fn miss(&mut self) {
         self.let_go = Some(self.now);
     }
 
-    /// The entry with this id.
+    /// Looks up an idempotency key by its id, which is a hash of the key.
     pub fn find(&self, id: i64) -> Option<IdempotencyEntry> {
         let id = id.cast_unsigned();
         let number = self.places.find(hash(id), |number| self.at(*number)[0] == id)?;
@@ -160,12 +161,12 @@ impl IdempotencyKeys {
             .filter(|key| key.arrival > self.now.saturating_sub(self.rules.window_ms))
     }
 
-    /// Whether the key's window is over at `now`.
+    /// Whether the idempotency key has expired at `now`.
     pub(super) fn is_over(&self, key: &IdempotencyEntry, now: i64) -> bool {
         key.arrival <= now.max(self.now).saturating_sub(self.rules.window_ms)
     }
 
-    /// Notes the offset of the records that came with a key.
+    /// Remembers an idempotency key, with the offset of the records that were written with it.
     pub(super) fn note(&mut self, id: i64, sequence: i32, offset: Offset) {
         self.push(IdempotencyEntry { id, sequence, offset, arrival: self.now });
         self.keep(self.rules.entries_max);
@@ -188,7 +189,7 @@ impl IdempotencyKeys {
         self.ring.push_back(packed);
     }
 
-    /// Adds entries of any age.
+    /// Adds entries whose arrival times may be earlier than those of existing entries.
     pub(super) fn insert_all(&mut self, mut keys: Vec<IdempotencyEntry>) {
         if keys.is_empty() {
             return;
@@ -201,18 +202,19 @@ impl IdempotencyKeys {
         self.advance(self.now);
     }
 
-    /// How long keys are remembered now, in ms: the whole window, unless there were too many keys.
+    /// The effective idempotency window, in ms: the configured window, or less if keys had to be evicted early.
     pub fn remembered_ms(&self) -> i64 {
         self.let_go
             .map_or(self.rules.window_ms, |let_go| self.rules.window_ms.min(self.now.saturating_sub(let_go).max(0)))
     }
 
-    /// All entries, oldest first.
+    /// All remembered idempotency keys in their bit-packed form, oldest first.
     pub(super) fn packed(&self) -> impl ExactSizeIterator<Item = &Packed> {
         self.ring.iter()
     }
 
-    /// The last arrival of the keys that were removed before the end of their window, if there were any.
+    /// The arrival time of the newest idempotency key that was evicted before it expired. Retries of requests up to
+    /// that time may no longer be recognised.
     pub(super) fn let_go(&self) -> Option<i64> {
         self.let_go
     }

@@ -1,5 +1,5 @@
-//! `%020d.snapshot`, Kafka's file: the last batch of each producer before the offset in the name. Kafka's tools read
-//! it. A start uses it only for batches that are no longer in the log.
+//! Reads and writes Kafka's producer snapshot, `%020d.snapshot`, which holds each producer's last batch below the
+//! offset in the file name. Kafka's tools can read it. Recovery uses it only for batches that are no longer in the log.
 //!
 //! ```text
 //! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i32 entries │ entries of 46 bytes

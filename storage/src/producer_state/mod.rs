@@ -1,16 +1,17 @@
-//! What a partition remembers of producers and idempotency keys, to recognise repeated requests. All of it follows from
-//! the headers of the log's batches. It is also kept in files next to the log, so that a start need not read all
-//! headers.
+//! The producers and idempotency keys that a partition remembers in order to detect duplicates when clients retry. This
+//! state can be derived from the log's batch headers. It is also saved in files next to the log, so that recovery does
+//! not have to read all headers.
 //!
 //! ```text
 //!              check ──> DuplicateCheck             note(header), after the write
-//!   stamp ──>  ┌────────────┬───────────────┐ <──────────────────────────────────
+//!   batch ──>  ┌────────────┬───────────────┐ <──────────────────────────────────
 //!              │ sequences  │ keys          │
 //!              └────────────┴───────────────┘ ──> %020d.idempotency: everything up to the offset in the name
 //!                     └────────────────────── ──> %020d.snapshot: as in Kafka, the last batch of each producer
 //! ```
 //!
-//! A batch is noted after it is written. If the node crashes in between, the batch's header has the same information.
+//! The state is updated after a batch is written. If the node crashes in between, recovery gets the same information
+//! from the batch's header.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,8 +32,8 @@ pub use sequences::DuplicateCheck;
 pub(crate) use sequences::ProducerEntry;
 use sequences::{PlannedProducers, ProducerTable};
 
-/// The idempotency keys of a partition, for readers on other threads. Only the log's writer changes them. It can
-/// therefore write a million keys to a file without blocking the readers.
+/// A partition's idempotency keys, shared with readers on other threads. Only the log's writer changes them, so it can
+/// save even a million keys to a file without blocking the readers.
 #[derive(Debug, Clone)]
 pub struct SharedIdempotencyKeys(Arc<RwLock<IdempotencyKeys>>);
 
@@ -45,60 +46,61 @@ impl SharedIdempotencyKeys {
         self.0.write()
     }
 
-    /// Whether the partition knows the key at `now`, in ms, with other records.
+    /// Whether the idempotency key was already used for different records and has not expired at `now`, in ms.
     pub fn is_other(&self, producer: ProducerSequence, now: i64) -> bool {
         let keys = self.read();
         keys.find(producer.id).is_some_and(|key| key.sequence != producer.sequence && !keys.is_over(&key, now))
     }
 
-    /// The entry of a key, by its producer id.
+    /// Looks up an idempotency key by the producer id that was derived from it.
     pub fn find(&self, id: i64) -> Option<IdempotencyEntry> {
         self.read().find(id)
     }
 
-    /// How long keys are remembered now, in ms.
+    /// How far back idempotency keys are remembered, in ms: the configured window, or less if keys were evicted early.
     pub fn remembered_ms(&self) -> i64 {
         self.read().remembered_ms()
     }
 }
 
-/// A producer that numbers its records, as one partition knows it.
+/// The state of an idempotent or transactional producer in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerDescription {
-    /// Its id and its latest epoch.
+    /// The producer's id and latest epoch.
     pub producer: ProducerEpoch,
-    /// The sequence of its last record in this epoch.
+    /// The sequence number of the producer's last record in this epoch.
     pub last_sequence: Option<i32>,
-    /// The timestamp of its last batch or marker, in ms.
+    /// The timestamp of the producer's last batch or marker, in ms.
     pub last_timestamp: i64,
-    /// The coordinator's epoch in its last marker, or −1.
+    /// The coordinator epoch in the producer's last transaction marker, or −1.
     pub coordinator_epoch: i32,
-    /// The first offset of its open transaction.
+    /// The first offset of the producer's open transaction.
     pub open_from: Option<Offset>,
 }
 
-/// Whether the noted headers include all batches of a producer.
+/// Whether the batch headers being applied cover each producer's complete history in this partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HistoryCoverage {
-    /// All batches that the producer ever wrote here, except those that are known already.
+    /// Together with the existing state, the headers cover every batch that the producer wrote to this partition.
     Whole,
-    /// Earlier batches may have been removed from the log.
+    /// A producer may have written earlier batches that have since been removed from the log, so its first sequence
+    /// number is unknown.
     Unknown,
 }
 
-/// The wall clock has jumped if it differs from the elapsed time by more than this, in ms.
+/// The wall clock is considered to have jumped if it moves by more than this many ms relative to the monotonic clock.
 pub(crate) const JUMP_MS: i64 = 1_000;
 
 /// The producers and idempotency keys of a partition.
 ///
-/// Times are those of the wall clock, since they are kept in files. If the wall clock jumps, all times move with it, so
-/// ages stay right.
+/// Times are wall-clock times, because they are saved in files. If the wall clock jumps, all stored times are shifted
+/// with it, so that ages remain correct.
 #[derive(Debug)]
 pub struct ProducerState {
     sequences: ProducerTable,
     keys: SharedIdempotencyKeys,
     pub(crate) transactions: SharedTransactions,
-    /// When the time was last set.
+    /// The current time, as last given to this state. It is compared with the next reading to detect wall clock jumps.
     told: Moment,
 }
 
@@ -129,8 +131,8 @@ impl ProducerState {
         self.keys.write().set_rules(rules);
     }
 
-    /// Sets the time, which is the arrival time of the next batches. Removes expired keys, and producers without a
-    /// batch for `expiration_ms`.
+    /// Sets the current time, which is recorded as the arrival time of subsequent batches. Removes expired idempotency
+    /// keys, and producers that have written nothing for `expiration_ms`.
     pub fn advance(&mut self, now: Moment, expiration_ms: i64) {
         let gone_by = now.monotonic.saturating_sub(self.told.monotonic).as_millis();
         let moved = now.wall.millis().saturating_sub(self.told.wall.millis());
@@ -144,8 +146,8 @@ impl ProducerState {
         self.keys.write().advance(now.wall.millis());
     }
 
-    /// Removes the oldest entries until the rest needs at most `most` bytes. Producers and keys each keep what they
-    /// need, up to half of `most`.
+    /// Evicts the oldest entries until the state uses at most `most` bytes. Producers and idempotency keys are each
+    /// guaranteed half of `most`, and can use whatever the other kind does not need.
     pub fn keep_bytes(&mut self, most: usize) {
         if self.bytes() <= most {
             return;
@@ -156,7 +158,7 @@ impl ProducerState {
         self.keys.write().keep(most.saturating_sub(producers) / IdempotencyKeys::KEY_BYTES);
     }
 
-    /// Notes a batch that was written. If it is a marker, `tail` ends with its record.
+    /// Updates the state after a batch was written. For a transaction marker, `tail` must end with the marker's record.
     pub(crate) fn note_batch(&mut self, header: &BatchHeader, tail: &[u8], past: HistoryCoverage) {
         match header.coordinator_epoch(tail).filter(|_| header.producer_id >= 0 && header.producer_epoch >= 0) {
             Some(coordinator_epoch) => self.sequences.note_marker(header, coordinator_epoch),
@@ -164,7 +166,7 @@ impl ProducerState {
         }
     }
 
-    /// Notes a batch that is no marker.
+    /// Updates the state for a batch that is not a transaction marker.
     fn note(&mut self, header: &BatchHeader, past: HistoryCoverage) {
         let Some(producer) = header.producer() else { return };
         if producer.is_idempotency_key() {
@@ -174,13 +176,14 @@ impl ProducerState {
         }
     }
 
-    /// Adds producers from Kafka's snapshot, where they are newer than the known ones.
+    /// Adds the producers read from a Kafka-format `.snapshot` file. For a producer that is already known, the more
+    /// recent entry is kept.
     pub(crate) fn fill_up(&mut self, entries: Vec<(i64, ProducerEntry)>) {
         self.sequences.fill_up(entries);
     }
 
-    /// Adds the keys and producers of `other` that this state lacks, as far as they concern offsets below `end`.
-    /// Returns whether there were any. The transactions stay: they follow from this log alone.
+    /// Adds the idempotency keys and producers of `other` that this state lacks, if their offsets are below `end`.
+    /// Returns whether any were added. Transactions are not merged, because they are derived from this log alone.
     pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
         let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);
         let own: HashMap<_, _> = self.producers().map(|(id, entry)| (id, last_offset(entry))).collect();
@@ -198,8 +201,8 @@ impl ProducerState {
         has_news
     }
 
-    /// Replaces all entries with those of `found`, also for the other threads that have [`ProducerState::keys`].
-    /// The transactions stay.
+    /// Replaces all producers and idempotency keys with those in `found`. Threads that hold [`ProducerState::keys`] see
+    /// the change. Transactions are left unchanged.
     pub(crate) fn become_like(&mut self, found: Self) {
         let Self { sequences, keys, told, .. } = found;
         std::mem::swap(&mut *self.keys.write(), &mut *keys.write());
@@ -207,7 +210,7 @@ impl ProducerState {
         self.told = told;
     }
 
-    /// Replaces the transactions, also for the log's readers.
+    /// Replaces the transaction state. The log's readers see the change.
     pub(crate) fn set_transactions(&mut self, mut found: Transactions) {
         self.sequences.pinned = found.all_open().map(|open| open.producer.id).collect();
         let mut transactions = self.transactions.write();
@@ -215,7 +218,8 @@ impl ProducerState {
         *transactions = found;
     }
 
-    /// Notes that earlier batches may be unknown.
+    /// Notes that the idempotency keys of earlier batches may have been lost, so that the partition does not claim to
+    /// detect retries of those batches.
     pub(crate) fn miss(&self) {
         self.keys.write().miss();
     }
@@ -248,7 +252,8 @@ impl ProducerState {
         self.keys.read().packed().filter_map(|packed| IdempotencyEntry::unpack(*packed)).collect()
     }
 
-    /// Begins a check of batches that are written together, one after the other.
+    /// Starts duplicate checks for batches that will be written together. Each check takes the earlier batches into
+    /// account.
     pub fn plan(&self) -> PlannedState<'_> {
         let transactions = self.transactions.read();
         let open_count = transactions.all_open().len();
@@ -263,13 +268,15 @@ impl ProducerState {
     }
 }
 
-/// The state after some batches that are not written yet.
+/// A preview of the producer state that includes batches which are accepted but not yet written. It lets each batch be
+/// checked for duplicates against the batches before it.
 #[derive(Debug)]
 pub struct PlannedState<'p> {
     producers: &'p ProducerState,
     sequences: PlannedProducers,
     keys: HashMap<i64, KeyUse>,
-    /// The transactions that the batches change, by producer id. `None` after a marker.
+    /// The transactions that the pending batches change, by producer id. `None` means that a commit or abort marker
+    /// ends the transaction.
     open: HashMap<i64, Option<OpenTransaction>>,
     open_count: usize,
     records_end: Offset,
@@ -298,7 +305,7 @@ impl PlannedState<'_> {
         }
     }
 
-    /// Adds a batch that will be written at `offset`.
+    /// Registers a batch that will be written at `offset`, so that later duplicate checks take it into account.
     pub fn write(&mut self, producer: ProducerSequence, records: u32, offset: Offset) {
         if producer.is_idempotency_key() {
             self.keys.insert(producer.id, KeyUse { sequence: producer.sequence, offset });
@@ -317,17 +324,17 @@ impl PlannedState<'_> {
         self.open_count > usize::from(own_id.and_then(|id| self.open(id)).is_some())
     }
 
-    /// The offset after the last plain or committed record.
+    /// The offset after the last non-transactional or committed record.
     pub fn records_end(&self) -> Offset {
         self.records_end
     }
 
-    /// Adds records outside of transactions, which will end at `end`.
+    /// Registers non-transactional records that will be written up to offset `end`.
     pub fn write_plain(&mut self, end: Offset) {
         self.records_end = self.records_end.max(end);
     }
 
-    /// As [`PlannedState::write`], for a batch of a transaction.
+    /// Like [`PlannedState::write`], for a batch of a transaction.
     pub fn write_transactional(
         &mut self,
         producer: ProducerSequence,
@@ -345,7 +352,8 @@ impl PlannedState<'_> {
         self.open_count += usize::from(before.is_none());
     }
 
-    /// Adds a marker. It ends the open transaction of its producer id, and fences earlier epochs.
+    /// Registers a commit or abort marker that will be written. It ends the open transaction of its producer id, and
+    /// fences earlier epochs.
     pub fn write_marker(&mut self, written_as: ProducerEpoch, outcome: Outcome) {
         self.sequences.plan_marker(&self.producers.sequences, written_as);
 

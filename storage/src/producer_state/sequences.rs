@@ -1,4 +1,4 @@
-//! The producers that number their records: the epoch and the last five batches of each in this partition.
+//! Tracks the sequence numbers of idempotent producers: each producer's epoch and last five batches in this partition.
 //!
 //! ```text
 //!   first known        remembered: five batches          next
@@ -12,43 +12,44 @@ use std::collections::{HashMap, HashSet};
 use tidegate_types::producer_id::{sequence_after, sequences_behind};
 use tidegate_types::{BatchHeader, Offset, ProducerEpoch, ProducerSequence};
 
-/// Whether a batch was written before.
+/// The result of checking a batch's producer id, epoch and sequence to see whether it is new, a duplicate or invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DuplicateCheck {
-    /// The batch is new: its sequence is the next one, or a first one.
+    /// The batch is new: it has the producer's next sequence number, or a valid first sequence number.
     New,
-    /// The producer is unknown, and its sequence is not 0. Earlier batches may be on their way, or were forgotten.
+    /// The producer is unknown, and the sequence number is not 0. Earlier batches may still be in flight, or the
+    /// producer's state may have been dropped.
     Unknown,
     /// The batch was written before.
     Written {
-        /// The offset of its first record.
+        /// The offset of the batch's first record.
         offset: Offset,
     },
     /// The batch was written before, but its offset is no longer known.
     Forgotten {
-        /// Its records are below this offset.
+        /// The batch's records are somewhere below this offset.
         below: Offset,
     },
-    /// Records before this batch are missing.
+    /// The batch's sequence number is out of order: earlier records of the producer are missing.
     Gap {
-        /// The next sequence.
+        /// The sequence number that the partition expects next.
         expected: i32,
     },
-    /// The producer has a later epoch.
+    /// The batch's producer epoch has been fenced by a later epoch.
     Fenced {
-        /// That epoch.
+        /// The producer's current epoch.
         current: i16,
     },
     /// The idempotency key was used for other records.
     Reused,
 }
 
-/// The number of remembered batches of a producer, as in Kafka.
+/// How many of a producer's latest batches are remembered to detect duplicates, as in Kafka.
 pub(super) const BATCHES: usize = 5;
-/// The largest number of producers in a partition. Beyond it, those without a batch for the longest time are removed.
+/// The maximum number of producers in a partition. Beyond this, the producers that have been idle longest are evicted.
 pub(super) const PRODUCERS_MAX: usize = 1 << 17;
 
-/// A remembered batch.
+/// One of a producer's latest batches, remembered so that a retry can be recognised and given the original offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) first_sequence: i32,
@@ -60,10 +61,10 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Fills unused places.
+    /// A placeholder for unused array slots.
     const NONE: Self = Self { first_sequence: 0, last_sequence: 0, offset: Offset::ZERO, timestamp: 0 };
 
-    /// The batch with this header, as it was before compaction.
+    /// Describes the batch with this header as it was originally written, before any compaction.
     fn of(header: &BatchHeader) -> Self {
         let last_sequence = sequence_after(header.base_sequence, header.last_offset_delta.unsigned_abs());
         Self {
@@ -97,13 +98,14 @@ impl Batch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ProducerEntry {
     pub(crate) epoch: i16,
-    /// The first sequence in this epoch, if it is known.
+    /// The sequence number of the producer's first record in this epoch, if it is known.
     pub(super) begins: Option<i32>,
     /// When the last batch arrived, in ms.
     pub(super) arrival: i64,
-    /// The coordinator's epoch in the last marker, or −1. Only Kafka's snapshot needs it.
+    /// The coordinator epoch in the producer's last transaction marker, or −1. It is stored in the Kafka-format
+    /// `.snapshot` file.
     pub(super) coordinator_epoch: i32,
-    /// The timestamp of that marker, in ms, or −1.
+    /// The timestamp of the last transaction marker, in ms, or −1.
     pub(super) marker_timestamp: i64,
     count: u8,
     batches: [Batch; BATCHES],
@@ -122,7 +124,7 @@ impl ProducerEntry {
         }
     }
 
-    /// Oldest first.
+    /// The producer's remembered batches, oldest first.
     pub(super) fn batches(&self) -> &[Batch] {
         &self.batches[..usize::from(self.count)]
     }
@@ -136,7 +138,9 @@ impl ProducerEntry {
         self.last().map(|last| (last.last_sequence, last.last_offset()))
     }
 
-    /// After a marker, a producer has an epoch without batches.
+    /// Whether this entry's last batch has a higher offset than `other`'s. An entry has no batches if a transaction
+    /// marker started its producer epoch. If only `other` has none, this entry is newer unless its epoch is lower; if
+    /// this entry has none, it is never newer.
     pub(super) fn is_newer_than(&self, other: &Self) -> bool {
         match (self.last(), other.last()) {
             (Some(own), Some(others)) => own.last_offset() > others.last_offset(),
@@ -152,7 +156,7 @@ impl ProducerEntry {
         }
         self.batches[usize::from(self.count)] = batch;
         self.count += 1;
-        // Beyond half of all sequences, the order of two sequences is ambiguous.
+        // Sequence numbers wrap around, so their order is ambiguous once they are more than half the range apart.
         if self
             .begins
             .is_some_and(|begins| sequences_behind(begins, batch.last_sequence).is_none_or(|since| since > 1 << 29))
@@ -161,7 +165,7 @@ impl ProducerEntry {
         }
     }
 
-    /// The producer after a batch with this header.
+    /// Returns the producer's state after a batch with this header.
     fn after(known: Option<Self>, header: &BatchHeader, is_whole: bool, arrival: i64) -> Self {
         let mut after = match known.filter(|known| known.epoch == header.producer_epoch) {
             Some(known) => known,
@@ -173,7 +177,7 @@ impl ProducerEntry {
         after
     }
 
-    /// The producer after a marker of `epoch`. A later epoch fences the known one.
+    /// Returns the producer's state after a transaction marker with `epoch`. A later epoch fences the known one.
     fn after_marker(known: Option<&Self>, epoch: i16, arrival: i64) -> Self {
         let kept = known.filter(|known| known.epoch >= epoch);
         kept.map_or(Self::new(epoch, Some(0), arrival), |kept| Self { arrival, ..*kept })
@@ -213,7 +217,7 @@ impl ProducerEntry {
 #[derive(Debug)]
 pub(super) struct ProducerTable {
     known: HashMap<i64, ProducerEntry>,
-    /// Producers with an open transaction. They are never removed, and count for no limit.
+    /// Producers with an open transaction. They are never evicted, and do not count towards any limit.
     pub(super) pinned: HashSet<i64>,
     now: i64,
     expiration_ms: i64,
@@ -221,11 +225,11 @@ pub(super) struct ProducerTable {
 }
 
 impl ProducerTable {
-    /// Memory that counts for a producer: 161 bytes in the table, and about as much in spare capacity.
+    /// The memory charged for each producer: 161 bytes in the table, and about as much again in spare capacity.
     pub(super) const PRODUCER_BYTES: usize = 300;
 
-    /// No producers, at `now`, in ms. They do not expire until [`ProducerTable::advance`] sets the time after which
-    /// they do.
+    /// Creates an empty table at time `now`, in ms. Producers do not expire until [`ProducerTable::advance`] sets an
+    /// expiration time.
     pub(super) fn new(now: i64) -> Self {
         Self { known: HashMap::new(), pinned: HashSet::new(), now, expiration_ms: i64::MAX, swept_at: now }
     }
@@ -246,7 +250,7 @@ impl ProducerTable {
     pub(super) fn advance(&mut self, now: i64, expiration_ms: i64) {
         self.now = self.now.max(now);
         self.expiration_ms = expiration_ms;
-        // Expired producers are never found. They are removed only now and then.
+        // Lookups ignore expired producers, so it is enough to remove them occasionally.
         if self.now.saturating_sub(self.swept_at) > (expiration_ms / 8).max(1) {
             self.swept_at = self.now;
             let oldest = self.now.saturating_sub(expiration_ms);
@@ -255,7 +259,8 @@ impl ProducerTable {
         }
     }
 
-    /// Moves all times by `by` ms, after a jump of the wall clock.
+    /// Shifts the producers' last write times by `by` ms after a wall clock jump, so that their idle times stay the
+    /// same.
     pub(super) fn shift(&mut self, by: i64) {
         self.now = self.now.saturating_add(by);
         self.swept_at = self.swept_at.saturating_add(by);
@@ -264,7 +269,8 @@ impl ProducerTable {
         }
     }
 
-    /// Adds entries that are newer than the known ones. Their arrival time is unknown, so they count from now.
+    /// Adds the producer entries that are newer than the known ones. Their arrival time is unknown, so the current time
+    /// is used.
     pub(super) fn fill_up(&mut self, entries: Vec<(i64, ProducerEntry)>) {
         for (id, mut known) in entries {
             if self.find(id).is_none_or(|here| known.is_newer_than(here)) {
@@ -274,7 +280,7 @@ impl ProducerTable {
         }
     }
 
-    /// Notes a batch. `is_whole` says whether all earlier batches of the producer were noted.
+    /// Updates the table for a batch. `is_whole` says whether the table has seen all of the producer's earlier batches.
     pub(super) fn note(&mut self, header: &BatchHeader, is_whole: bool) {
         let after = ProducerEntry::after(self.find(header.producer_id).copied(), header, is_whole, self.now);
         self.insert(header.producer_id, after);
@@ -297,8 +303,8 @@ impl ProducerTable {
         self.known.insert(id, known);
     }
 
-    /// If there are more than `most` producers, removes those without a batch for the longest time. Removes an eighth
-    /// more than needed, so that the next call has nothing to do.
+    /// If more than `most` producers have no open transaction, evicts the longest idle of them until seven eighths of
+    /// `most` remain. The margin avoids another eviction for each new producer.
     pub(super) fn keep(&mut self, most: usize) {
         if self.known.len().saturating_sub(self.pinned.len()) <= most {
             return;
@@ -314,7 +320,7 @@ impl ProducerTable {
         tracing::warn!(
             producers = most,
             gone,
-            "more producers than are remembered: those silent for the longest are forgotten"
+            "too many producers; dropping the state of the producers that have been idle longest"
         );
     }
 
@@ -332,7 +338,7 @@ impl ProducerTable {
     }
 }
 
-/// Producers as they would be after some batches.
+/// The producer entries as they will be once the accepted but still unwritten batches are in the log.
 #[derive(Debug, Default)]
 pub(super) struct PlannedProducers(HashMap<i64, ProducerEntry>);
 
@@ -345,13 +351,13 @@ impl PlannedProducers {
         }
     }
 
-    /// As if a marker had been written.
+    /// Updates this preview of the producer state as if a transaction marker had been written.
     pub(super) fn plan_marker(&mut self, base: &ProducerTable, ProducerEpoch { id, epoch }: ProducerEpoch) {
         let after = ProducerEntry::after_marker(self.0.get(&id).or_else(|| base.find(id)), epoch, 0);
         self.0.insert(id, after);
     }
 
-    /// As if the records had been written at `offset`.
+    /// Updates this preview of the producer state as if the records had been written at `offset`.
     pub(super) fn plan(&mut self, base: &ProducerTable, producer: ProducerSequence, records: u32, offset: Offset) {
         let known =
             self.0.get(&producer.id).or_else(|| base.find(producer.id)).filter(|known| known.epoch == producer.epoch);

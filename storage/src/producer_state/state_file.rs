@@ -1,6 +1,6 @@
-//! `%020d.idempotency`: the state of all producers and idempotency keys before the offset in the name. The next start
-//! reads only the headers after this offset; without the file, or if it is damaged, the headers of the whole log. Kafka
-//! has no such file.
+//! Reads and writes `%020d.idempotency`, which holds the state of all producers and idempotency keys below the offset
+//! in the file name. Recovery then reads only the batch headers after that offset. If the file is missing or damaged,
+//! it reads all headers in the log. Kafka has no such file.
 //!
 //! ```text
 //! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i64 last arrival of keys removed early, −1
@@ -30,7 +30,7 @@ const PRODUCER_BYTES: usize = 23;
 const BATCH_BYTES: usize = 24;
 const KEY_BYTES: usize = size_of::<Packed>();
 
-/// About the largest size of the file, in bytes.
+/// An approximate upper bound on the file's size, in bytes.
 pub(crate) fn length(producers: &ProducerState) -> usize {
     let (known, keys) = producers.counts();
     let transactions = producers.transactions.read().encoded_bytes();
@@ -77,8 +77,8 @@ pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     bytes
 }
 
-/// Reads the file at the time `now`; `None` if it is damaged. Later times in it, written when the clock was ahead,
-/// become `now`.
+/// Decodes the file, or returns `None` if it is damaged. Times after `now`, which were written while the clock was
+/// ahead, are clamped to `now`.
 pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Option<ProducerState> {
     let latest = now.wall.millis();
     let rest = &mut bytes.get(..)?;

@@ -62,7 +62,7 @@ fn after(batches: u32) -> ProducerState {
 }
 
 /// A batch is new if its sequence is the next one. It is found if it is one of the last five batches or a part of one,
-/// and known as written if it is older. It is refused if records before it are missing, if only a part of it was
+/// and known as written if it is older. It is rejected if records before it are missing, if only a part of it was
 /// written, or if a later epoch has begun.
 #[test]
 fn sequences_are_checked() {
@@ -173,8 +173,8 @@ fn producers_are_bounded() {
     assert_eq!(check(&known, i64::try_from(PRODUCERS_MAX).unwrap(), 0, 7, 1), DuplicateCheck::Gap { expected: 1 });
 }
 
-/// If there are too many entries, the latest stay, also those that a start has read from headers, which have no arrival
-/// time.
+/// If there are too many entries, the latest stay, also those that recovery has read from headers, which have no
+/// arrival time.
 #[test]
 fn the_latest_entries_stay() {
     let mut known = producers();
@@ -240,8 +240,8 @@ fn entries_from_a_clock_that_was_ahead_expire() {
     assert_eq!(check(&started, 7, 0, 5, 1), DuplicateCheck::Unknown);
 }
 
-/// The state can be limited to any size. The oldest entries are removed, `remembered_ms` gets shorter, and producers and keys
-/// each keep up to half of the size.
+/// The state can be limited to any size. The oldest entries are evicted, `remembered_ms` gets shorter, and producers
+/// and keys are each guaranteed half of the size.
 #[test]
 fn memory_is_bounded() {
     let key = 48;
@@ -385,7 +385,7 @@ fn the_later_batch_counts() {
     }
 }
 
-/// A state file or snapshot with any flipped bit, or cut at any byte, is ignored.
+/// A state file or snapshot with any flipped bit, or truncated at any byte, is ignored.
 #[test]
 fn damaged_files_are_ignored() {
     let mut known = after(7);

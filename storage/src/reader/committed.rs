@@ -1,4 +1,4 @@
-//! Reading a log without its aborted transactions.
+//! Reads a log with read-committed isolation, skipping the records of aborted transactions.
 
 use std::ops::{ControlFlow, Range};
 
@@ -11,53 +11,56 @@ use super::window::{ReadMode, ReadResult};
 use crate::Error;
 use crate::transactions::{AbortedBatches, AbortedList, AbortedTransaction, OpenTransaction, StableEnds, end_of};
 
-/// The most ranges in one result. They stay in memory until the client has read them.
+/// The maximum number of file ranges in one result. It is limited because they stay in memory until the client has read
+/// them.
 const RANGES_MAX: usize = 1024;
-/// The most offsets whose headers [`LogReader::tail`] holds at a time.
+/// The maximum number of offsets whose batch headers [`LogReader::tail`] keeps in memory at a time.
 const TAIL_OFFSETS_MAX: u64 = 1 << 14;
-/// About the most headers that [`LogReader::tail`] reads. Any reader can make it run, and none can cancel it.
+/// The approximate maximum number of headers that [`LogReader::tail`] reads. The work is limited because any client can
+/// trigger it and it cannot be cancelled.
 const TAIL_BATCHES_MAX: usize = 1 << 15;
 
-/// Which records of transactions a reader gets.
+/// The isolation level: which transactional records a reader receives.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// Only committed ones.
+    /// Only records of committed transactions.
     #[default]
     Committed,
-    /// Also those of open and aborted transactions.
+    /// Records of open and aborted transactions too.
     Uncommitted,
 }
 
 impl LogReader {
-    /// The ends for readers of committed records, between the log start and `high_watermark`. Markers below the high
-    /// watermark that the node has saved may also count for a lower one.
+    /// Returns the last stable offset at `high_watermark`, and the end of the visible records below it. Both lie
+    /// between the log start offset and `high_watermark`. A transaction whose marker is below the checkpointed high
+    /// watermark may count as finished even if `high_watermark` has not reached that marker.
     pub fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let ends = self.shared.transactions.read().stable_ends(high_watermark);
         let start = self.log_start().min(high_watermark);
         StableEnds { last_stable: ends.last_stable.max(start), records_end: ends.records_end.max(start) }
     }
 
-    /// The transactions without a marker in the log, oldest first.
+    /// The transactions that have no commit or abort marker in the log yet, oldest first.
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         self.shared.transactions.read().all_open().collect()
     }
 
-    /// The transaction of a producer id that has no marker in the log.
+    /// The producer's open transaction, that is, one whose marker is not in the log yet.
     pub fn open_transaction(&self, producer_id: i64) -> Option<OpenTransaction> {
         self.shared.transactions.read().open(producer_id)
     }
 
-    /// The aborted transactions that may have a batch in `offsets`, in the order of their markers. A reader asks
-    /// before it reads the batches, because compaction removes both.
+    /// The aborted transactions that may have a batch in `offsets`, in the order of their markers. Call this before
+    /// reading the batches, because compaction removes these entries together with the aborted batches.
     pub fn aborted(&self, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
         self.shared.outcomes().aborted.overlapping(offsets)
     }
 
-    /// As [`LogReader::read`], without aborted batches, and never beyond the start of an open transaction. Markers
-    /// stay. The next offset may advance although there are no bytes.
+    /// Like [`LogReader::read`], but omits aborted batches and stops at the first open transaction. Transaction markers
+    /// are included. The next offset may advance even if no bytes are returned.
     ///
     /// # Errors
-    /// As [`LogReader::read`].
+    /// Same as [`LogReader::read`].
     pub fn read_committed(
         &self,
         start: Offset,
@@ -74,11 +77,11 @@ impl LogReader {
         })
     }
 
-    /// As [`LogReader::locate`], for the batches of [`LogReader::read_committed`]. If some may be aborted, it reads all
-    /// headers.
+    /// Like [`LogReader::locate`], but for the batches that [`LogReader::read_committed`] would return. If the range
+    /// may contain aborted batches, every header in it is read.
     ///
     /// # Errors
-    /// As [`LogReader::locate`].
+    /// Same as [`LogReader::locate`].
     pub fn locate_committed(
         &self,
         start: Offset,
@@ -121,12 +124,13 @@ impl LogReader {
         self.shared.transactions.read().is_used()
     }
 
-    /// The offset from which the log has `count` records below `end`, without markers and aborted records; the log
-    /// start if it has fewer. Waits for the disk: compaction and restores leave offsets without records in any log.
-    /// Before the last 32,768 batches, each offset counts as a record.
+    /// Returns the offset from which to read in order to get the last `count` records below `end`, or the log start
+    /// offset if there are fewer. Markers and aborted records are not counted. Blocks on disk reads, because compaction
+    /// and restores can leave offsets without records in any log. Only the last 32,768 batches are examined; each
+    /// earlier offset is assumed to hold a record.
     ///
     /// # Errors
-    /// As [`LogReader::read`].
+    /// Same as [`LogReader::read`].
     pub fn tail(&self, count: u64, end: Offset) -> Result<Offset, Error> {
         let mut start = end.saturating_sub(count);
         if count > 0 && start > self.log_start() {
@@ -139,7 +143,7 @@ impl LogReader {
         let mut width = count.min(TAIL_OFFSETS_MAX);
         let mut headers = 0;
         while end > self.log_start() && headers < TAIL_BATCHES_MAX {
-            // Only a gap is passed in wider steps.
+            // Steps wider than the limit are used only to skip an offset gap.
             let is_wide = width > TAIL_OFFSETS_MAX;
             let mut is_gap = true;
             let mut start = end.saturating_sub(width);
@@ -179,8 +183,9 @@ impl LogReader {
     }
 }
 
-/// The offsets of a batch's records. Only a compacted batch is read for them. If that fails, its first offsets count:
-/// the reader then begins in the batch or before it, and gets the error.
+/// Returns the offsets of a batch's records. They are computed from the header, or read from the batch if compaction
+/// has removed some records. If that read fails, the records are assumed to be consecutive from the base offset, so
+/// that a consumer starts in or before the damaged batch and gets the error.
 fn record_offsets(header: &BatchHeader, place: &FileRange) -> Vec<Offset> {
     let read = || {
         let records = StoredBatch::parse(&place.read().ok()?.into()).ok()?.records().ok()?;
@@ -192,7 +197,7 @@ fn record_offsets(header: &BatchHeader, place: &FileRange) -> Vec<Offset> {
     stored.unwrap_or_else(|| (0..count).filter_map(|delta| first.checked_add(delta)).collect())
 }
 
-/// `bytes` are whole batches whose headers were checked.
+/// Removes the aborted batches from `bytes`, which must consist of whole batches with validated headers.
 fn remove_aborted(bytes: &mut Bytes, aborted: &AbortedBatches) {
     if aborted.is_empty() {
         return;
@@ -207,6 +212,6 @@ fn remove_aborted(bytes: &mut Bytes, aborted: &AbortedBatches) {
         }
         rest = later;
     }
-    // Callers count the length as their memory.
+    // Drop the spare capacity, because callers account for memory by length.
     *bytes = kept.into_boxed_slice().into();
 }

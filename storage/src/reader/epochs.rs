@@ -1,4 +1,4 @@
-//! The leader epochs and the arrival times of a log, for its readers, and the check of batches against the epochs.
+//! Gives readers access to a log's leader epochs and arrival times, and checks batches against the leader epochs.
 
 use bytes::Bytes;
 use tidegate_types::batch::StoredBatches;
@@ -16,7 +16,7 @@ impl LogReader {
         self.shared.epochs.load().entries().to_vec()
     }
 
-    /// The epoch in which `offset` was written; `None` before the first one.
+    /// The leader epoch in which `offset` was written; `None` if the offset precedes the first epoch.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.shared.epochs.load().at(offset)
     }
@@ -39,10 +39,10 @@ impl LogReader {
         })
     }
 
-    /// Checks the list of epochs against the batches on both sides of `offset`. Waits for the disk.
+    /// Checks the list of leader epochs against the batches on both sides of `offset`. Waits for the disk.
     ///
     /// # Errors
-    /// As [`LogReader::verify`] and [`LogReader::read`].
+    /// Same as [`LogReader::verify`] and [`LogReader::read`].
     pub(crate) fn verify_epochs_at(&self, offset: Offset, log_end: Offset) -> Result<(), Error> {
         for start in [offset.saturating_sub(1), offset].into_iter().filter(|start| *start < log_end) {
             if let ReadResult::Batches { bytes, .. } = self.read(start, log_end, 1, ReadMode::Blocking)? {
@@ -52,7 +52,8 @@ impl LogReader {
         Ok(())
     }
 
-    /// An empty batch may fill a gap that has the beginning of an epoch, so only its first offset counts.
+    /// Checks a batch's leader epoch against the epoch list. Only the first offset is checked, because an empty batch
+    /// may fill a gap in which a new epoch starts.
     fn check_epoch(&self, header: &BatchHeader) -> Result<(), String> {
         let epochs = self.shared.epochs.load();
         let last = if header.record_count > 0 { header.last_offset() } else { header.first_offset() };

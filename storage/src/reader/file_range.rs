@@ -1,4 +1,4 @@
-//! Stored batches as ranges of files, which can be sent without reading them.
+//! Describes stored batches as byte ranges of segment files, so that they can be sent without copying them into memory.
 //!
 //! [`LogReader::locate`] finds the batches for a range of offsets, in one or more segments. It reads only the headers
 //! at both ends. A [`FileRange`] keeps its file open, so a deleted segment can still be read through it.
@@ -21,23 +21,26 @@ use crate::segment::cache::OpenSegment;
 use crate::segment::index::IndexEntry;
 use crate::segment::list::holding;
 
-/// A range of an open file. Cheap to clone.
+/// A byte range of an open segment file, through which batches can be sent without copying them into memory. Cheap to
+/// clone.
 #[derive(Debug, Clone)]
 pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     bytes: u64,
-    /// The segment, if it was the active one. The log itself does not keep the files of sealed segments open.
+    /// A weak reference to the segment, if it was the active one when the range was created. It shows whether the log
+    /// has closed the file since.
     active: Option<Weak<OpenSegment>>,
     guard: Option<Guard>,
-    /// For whom the range is read. Storage does not interpret it.
+    /// A tag that identifies on whose behalf the range is read. The storage layer does not interpret it.
     pub owner: usize,
 }
 
 type Guard = Arc<dyn Any + Send + Sync>;
 
-/// The distance of the pages that are checked for being cached. Pages are cached and dropped in long runs, so samples
-/// are enough. Each check is a system call: at every 16 KiB, they took a sixth of the time of sending.
+/// The distance between the pages that are probed to tell whether a range is in the page cache. Sampling is enough
+/// because pages are cached and evicted in long runs. Each probe is a system call, and probing every 16 KiB would take
+/// a sixth of the send time.
 const SAMPLE_BYTES: usize = 128 << 10;
 /// Bytes after a range that the disk is asked to read ahead.
 const AHEAD_BYTES: u64 = 4 << 20;
@@ -50,12 +53,14 @@ impl FileRange {
         Self { file: Arc::clone(&opened.file), position, bytes, active, guard: None, owner: 0 }
     }
 
-    /// The number of files that only these ranges may keep open. The ranges are in the order of their log.
+    /// Counts the sealed segment files that `ranges` keep open, so that the caller can limit open files. The ranges
+    /// must be in log order.
     pub fn sealed_files(ranges: &[Self]) -> usize {
         ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].active.is_none()).count()
     }
 
-    /// The number of files that were active segments when the ranges were found, and that their logs have closed since.
+    /// Counts the files that only file ranges still keep open: they were active segments when the ranges were created,
+    /// but their logs have closed them since.
     pub fn released_files<'r>(ranges: impl Iterator<Item = &'r Self>) -> usize {
         let mut released = Vec::from_iter(ranges.filter_map(|range| range.active.as_ref()));
         released.retain(|segment| segment.strong_count() == 0);
@@ -63,16 +68,18 @@ impl FileRange {
         released.len()
     }
 
-    /// The same range, which also keeps `guard` for as long as it or a part of it keeps the file.
+    /// Returns a copy of the range that keeps `guard`, such as a permit for an open file, alive until the copy, and
+    /// every range split from it, is dropped.
     #[must_use]
     pub fn keeping(&self, guard: Guard) -> Self {
         Self { guard: Some(guard), ..self.clone() }
     }
 
-    /// Makes a range of an active segment keep the guard that other ranges of that segment keep, or else a new one.
+    /// If the range is in an active segment, attaches a guard, such as a permit for an open file, that lives as long as
+    /// the range. All ranges of the segment share one guard, so `create` is called only if there is none yet.
     ///
     /// # Errors
-    /// That of `create`.
+    /// The error returned by `create`.
     pub fn share_active_guard<E>(&mut self, create: impl FnOnce() -> Result<Guard, E>) -> Result<(), E> {
         let Some(segment) = self.active.as_ref().map(Weak::upgrade) else { return Ok(()) };
         let mut shared = segment.as_ref().map(|segment| segment.readers_guard.lock());
@@ -110,7 +117,7 @@ impl FileRange {
     /// Appends the bytes to `out` if all of them are in the page cache. Returns whether they are.
     ///
     /// # Errors
-    /// The system's.
+    /// Any I/O error.
     pub fn read_cached(&self, out: &mut Vec<u8>) -> io::Result<bool> {
         let before = out.len();
         let length = usize::try_from(self.bytes).map_err(io::Error::other)?;
@@ -127,7 +134,7 @@ impl FileRange {
         Arc::ptr_eq(&self.file, &other.file)
     }
 
-    /// Adds `next` if it follows this range in the same file. Returns whether it does.
+    /// Merges `next` into this range if it directly follows in the same file. Returns whether it was merged.
     pub(super) fn join(&mut self, next: &Self) -> bool {
         let follows = self.shares_file_with(next) && self.position + self.bytes == next.position;
         if follows {
@@ -139,17 +146,18 @@ impl FileRange {
     /// Reads all bytes. Waits for the disk.
     ///
     /// # Errors
-    /// The system's; [`io::ErrorKind::UnexpectedEof`] if the file has become shorter.
+    /// Any I/O error; [`io::ErrorKind::UnexpectedEof`] if the file has been truncated.
     pub fn read(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; in_memory(self.bytes)?];
         crate::io::read_exact_at(self.file.as_ref(), &mut bytes, self.position)?;
         Ok(bytes)
     }
 
-    /// Reads ranges back to back. Neighbours in a file take one system call together. Waits for the disk.
+    /// Reads the ranges into one buffer. Ranges that are close together in a file are read with one system call. Waits
+    /// for the disk.
     ///
     /// # Errors
-    /// As [`FileRange::read`].
+    /// Same as [`FileRange::read`].
     pub fn read_all(mut ranges: &[Self]) -> io::Result<Vec<u8>> {
         if let [only] = ranges {
             return only.read();
@@ -168,7 +176,8 @@ impl FileRange {
         Ok(all)
     }
 
-    /// Grows to the end of `next` if that is later in the same file, and near. Returns whether it is.
+    /// Extends this range to the end of `next` if `next` comes later in the same file and the result spans at most 128
+    /// KiB. Returns whether it was extended.
     fn reach(&mut self, next: &Self) -> bool {
         let end = next.position + next.bytes;
         let is_near = Arc::ptr_eq(&self.file, &next.file)
@@ -180,10 +189,10 @@ impl FileRange {
         is_near
     }
 
-    /// Whether samples of the range are in the page cache. Does not wait for the disk.
+    /// Estimates whether the range is in the page cache, by probing some of its pages. Does not wait for the disk.
     ///
     /// # Errors
-    /// The system's.
+    /// Any I/O error.
     pub fn is_cached(&self) -> io::Result<bool> {
         let end = self.position + self.bytes;
         let samples = (self.position..end).step_by(SAMPLE_BYTES).chain(end.checked_sub(1));
@@ -198,7 +207,7 @@ impl FileRange {
     /// Reads the range into the page cache, and asks the system to read ahead. Waits for the disk.
     ///
     /// # Errors
-    /// As [`FileRange::read`].
+    /// Same as [`FileRange::read`].
     pub fn load(&self) -> io::Result<()> {
         let end = self.position + self.bytes;
         self.file.will_need(self.position, self.bytes + AHEAD_BYTES);
@@ -217,7 +226,7 @@ fn in_memory(bytes: u64) -> io::Result<usize> {
     usize::try_from(bytes).map_err(io::Error::other)
 }
 
-/// The result of [`LogReader::locate`].
+/// The result of [`LogReader::locate`]: where the requested batches are in the segment files, or why that is not known.
 #[derive(Debug, Clone)]
 pub enum Located {
     /// The ranges of complete batches, which follow one another. Empty if there are no batches.
@@ -234,9 +243,10 @@ pub enum Located {
     Trimmed,
 }
 
-/// The most segments in one result. Each keeps a file open until the client has read it.
+/// The maximum number of segments in one result, because each keeps a file open until the client has read it.
 const RANGES_MAX: usize = 64;
-/// The most reads of headers if the caller may not wait. Usually one or two are needed at each end.
+/// The maximum number of header reads for a caller that must not block. Usually one or two are needed at each end of
+/// the range.
 const CACHED_WINDOWS_MAX: usize = 160;
 
 /// The requested part of one segment: complete batches from byte `begin` to byte `end`.
@@ -301,8 +311,8 @@ impl LogReader {
         Ok(Located::Ranges { ranges, next_offset })
     }
 
-    /// Passes the header and the place of each batch in `offsets` to `visit`. Skips trimmed segments. Returns false if
-    /// the read would have to wait for the disk.
+    /// Passes the header and file range of each batch in `offsets` to `visit`. Skips segments that were deleted because
+    /// the log start offset advanced. Returns false if the read would have to wait for the disk.
     pub(super) fn each_header(
         &self,
         offsets: Range<Offset>,
@@ -394,16 +404,17 @@ fn part_of(headers: &mut Headers<'_>, successor: Option<Offset>, wanted: &RangeQ
 struct Headers<'a> {
     segment: &'a Segment,
     opened: &'a OpenSegment,
-    /// The offset of the batch at `expected_at`.
+    /// The offset that the batch at file position `expected_at` should have, used to detect corruption.
     expected: ExpectedOffset,
     expected_at: u64,
-    /// The end of the segment's last batch.
+    /// The file position after the segment's last batch.
     end: u64,
     mode: ReadMode,
     position: u64,
     window: Vec<u8>,
     windows: usize,
-    /// Whether the last batch would fill a window. Then only the next header is read.
+    /// Whether the previous batch filled the whole read buffer. If so, the next read fetches just one header, because
+    /// the rest of the buffer would probably hold only record data.
     are_batches_large: bool,
 }
 
@@ -425,7 +436,7 @@ impl<'a> Headers<'a> {
         }
     }
 
-    /// Continues at an index entry, and returns its position.
+    /// Moves the reader to the batch that an index entry points to, and returns that batch's file position.
     fn jump(&mut self, entry: IndexEntry) -> u64 {
         let last = self.segment.base.checked_add(u64::from(entry.relative)).unwrap_or(Offset::MAX);
         self.expected = ExpectedOffset::Last(last);
@@ -433,7 +444,8 @@ impl<'a> Headers<'a> {
         self.expected_at
     }
 
-    /// The position of the batch that has `start`, or of the first one after it; the segment's end if there is none.
+    /// Finds the file position of the batch that contains offset `start`, or else of the next batch. Returns the
+    /// segment's end if there is none.
     fn find_start(&mut self, start: Offset) -> Result<Option<u64>, Error> {
         if start <= self.segment.base {
             return Ok(Some(0));
@@ -472,7 +484,7 @@ impl<'a> Headers<'a> {
         self.whole(header, position).map(Some)
     }
 
-    /// `None` if the buffer does not have the whole header.
+    /// Parses the batch header at `position` from the read buffer; `None` if the buffer does not hold the whole header.
     fn in_window(&self, position: u64) -> Option<Result<BatchHeader, BatchError>> {
         let from = usize::try_from(position.checked_sub(self.position)?).ok()?;
         match BatchHeader::parse(self.window.get(from..)?) {

@@ -1,5 +1,5 @@
-//! Reading a log while it is written. A read takes a snapshot of the list of segments, without a lock, and returns
-//! complete batches as they are stored.
+//! Reads a log concurrently with its writer. A read takes a lock-free snapshot of the segment list, and returns
+//! complete batches in their stored format.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl LogReader {
         self.shared.segments.load().iter().map(|segment| segment.bytes()).sum()
     }
 
-    /// The largest number of bytes that reads from `start` on can return.
+    /// An upper bound on the number of bytes in the log from offset `start` on.
     pub fn bytes_from(&self, start: Offset) -> u64 {
         let segments = self.shared.segments.load();
         let first = holding(&segments, start);
@@ -63,7 +63,7 @@ impl LogReader {
     /// Reads complete batches with offsets in `[start, upper)`: at most `max_bytes` bytes, but at least one batch if
     /// there is one.
     ///
-    /// A read returns batches of one segment only, so there may be more.
+    /// A read returns batches from one segment only, so a short result does not mean that the range is exhausted.
     ///
     /// # Errors
     /// [`Error::Io`], or [`Error::Corrupt`] if the file has no valid batch where one should be.
@@ -96,7 +96,7 @@ impl LogReader {
     /// and aborted records do not count. Waits for the disk.
     ///
     /// # Errors
-    /// As [`LogReader::read`].
+    /// Same as [`LogReader::read`].
     pub fn find_timestamp(&self, timestamp: Timestamp, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
         self.shared.read_decided(|outcomes| self.find_timestamp_once(&outcomes.aborted, timestamp, upper))
     }
@@ -124,7 +124,7 @@ impl LogReader {
     /// records do not count. Waits for the disk.
     ///
     /// # Errors
-    /// As [`LogReader::read`].
+    /// Same as [`LogReader::read`].
     pub fn find_max_timestamp(&self, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
         self.shared.read_decided(|outcomes| match self.find_max_timestamp_once(upper)? {
             None if self.has_transactions() => self.find_max_without(&outcomes.aborted, upper),
@@ -132,8 +132,9 @@ impl LogReader {
         })
     }
 
-    /// For a log whose largest timestamp belongs to a marker or to an aborted record. The last record usually has one
-    /// of the largest timestamps, and the indexes skip all smaller ones.
+    /// Finds the record with the largest timestamp, ignoring transaction markers and aborted records. The search starts
+    /// with the last record's timestamp, which is usually close to the maximum, so that the time indexes can rule out
+    /// most of the log.
     fn find_max_without(&self, aborted: &AbortedList, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
         let mut best = i64::MIN;
         for start in [self.tail(1, upper)?, self.log_start()] {
@@ -169,7 +170,8 @@ impl LogReader {
         }
     }
 
-    /// `None` if the segment was trimmed during the search.
+    /// Passes on the result of searching a segment, but turns an error into `None` if the segment was deleted during
+    /// the search.
     fn unless_trimmed<T>(&self, segment: &Segment, found: Result<T, Error>) -> Result<Option<T>, Error> {
         match found {
             Err(error) if error.is_missing() && segment.base < self.log_start() => Ok(None),
@@ -218,7 +220,8 @@ fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Opt
     Ok(best)
 }
 
-/// The largest timestamp of a segment's records in `[start, upper)` that are not aborted, but at least `best`.
+/// Returns the largest timestamp of a segment's non-aborted records in `[start, upper)`, or `best`, the largest found
+/// so far, if no record exceeds it.
 fn largest_from(
     segment: &Segment,
     aborted: &AbortedList,
@@ -242,10 +245,11 @@ fn offset_of(segment: &Segment, entry: TimeEntry) -> Offset {
     segment.base.checked_add(u64::from(entry.relative)).unwrap_or(Offset::MAX)
 }
 
-/// The largest timestamp of a batch's records from `log_start` on. Only a partly trimmed batch is decompressed for it.
+/// The largest timestamp of a batch's records from `log_start` on. The batch is decompressed only if `log_start` lies
+/// within it.
 fn max_timestamp(segment: &Segment, batch: &StoredBatch, log_start: Offset) -> Result<Option<i64>, Error> {
     if batch.header.record_count == 0 {
-        // Its header still has the timestamp from before compaction.
+        // An empty batch's header still has the timestamp from before compaction.
         return Ok(None);
     }
     if batch.header.first_offset() >= log_start {

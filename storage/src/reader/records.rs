@@ -1,4 +1,5 @@
-//! Batches for readers that move on only by the records that they get.
+//! Locates batches for clients that advance their position only when they receive records. Batches that have no record
+//! or marker in the requested range are omitted.
 
 use std::ops::{ControlFlow, Range};
 
@@ -12,17 +13,18 @@ use crate::Error;
 use crate::segment::list::holding;
 use crate::transactions::{AbortedBatches, AbortedList, end_of};
 
-/// The most ranges in one result. A response can have a result for each of thousands of partitions.
+/// The maximum number of file ranges in one result. It is small because a response can cover thousands of partitions.
 const RANGES_MAX: usize = 128;
-/// The most offsets whose headers one call reads after its first batch. No reader can cancel a call.
+/// The maximum number of offsets whose headers one call scans after its first batch. The work is limited because it
+/// cannot be cancelled.
 const OFFSETS_MAX: u64 = 1 << 16;
 
 impl LogReader {
-    /// As [`LogReader::locate`], but each batch has a record or a marker in `offsets`, and all are in one segment. The
-    /// next offset may advance although there are no ranges: the caller then goes on from there.
+    /// Like [`LogReader::locate`], but returns only batches that have a record or marker in `offsets`, all from one
+    /// segment. The next offset may advance even if no ranges are returned; the caller then continues from there.
     ///
     /// # Errors
-    /// As [`LogReader::locate`].
+    /// Same as [`LogReader::locate`].
     pub fn locate_records(
         &self,
         offsets: Range<Offset>,
@@ -61,8 +63,8 @@ impl LogReader {
         Ok(if start < self.log_start() { Located::Trimmed } else { found })
     }
 
-    /// The end of the last batch in `offsets` that is not empty; their start if there is none. Looks at the last batch
-    /// first, and then goes back in steps that double. Waits for the disk.
+    /// Returns the end offset of the last non-empty batch in `offsets`, or the start of `offsets` if there is none.
+    /// Searches backwards from the last batch, doubling the step each time. Waits for the disk.
     pub(crate) fn find_records_end(&self, offsets: Range<Offset>) -> Result<Offset, Error> {
         let mut found = None;
         let mut end = offsets.end;
@@ -79,14 +81,15 @@ impl LogReader {
         Ok(found.unwrap_or(offsets.start))
     }
 
-    /// The end of the segment that has `start`, if each of its offsets from there on has a record.
+    /// Returns the end offset of the segment that contains `start`, if every offset from `start` to that end is known
+    /// to hold a record. Returns `None` if there may be gaps or empty batches.
     fn dense_end(&self, start: Offset) -> Option<Offset> {
         let segments = self.shared.segments.load();
         let segment = segments.get(holding(&segments, start)).filter(|segment| segment.is_dense_from(start))?;
         Some(segment.offsets().end).filter(|end| start < *end)
     }
 
-    /// Reads the header of each batch.
+    /// Selects the batches to return by reading every batch header.
     fn select(
         &self,
         offsets: Range<Offset>,
@@ -116,7 +119,7 @@ impl LogReader {
     }
 }
 
-/// The offsets that one call looks at.
+/// The offset range that one search for non-empty batches examines.
 struct Scope {
     end: Offset,
     aborted: Option<AbortedBatches>,
@@ -163,7 +166,8 @@ impl Selection {
         ControlFlow::Continue(())
     }
 
-    /// Whether a batch has a record from the next offset on. One that cannot be read has, so its reader gets the error.
+    /// Whether a batch has a record at or above the offset that the reader wants next. An unreadable batch is assumed
+    /// to have one, so that the reader gets the error.
     fn has_next_record(&self, header: &BatchHeader, place: &FileRange) -> ControlFlow<Stop, bool> {
         let count = u64::from(header.record_count.unsigned_abs());
         if count == 0 || count > self.next_offset.since(header.first_offset()) {

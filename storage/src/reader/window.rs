@@ -7,10 +7,11 @@ use crate::Error;
 use crate::io::File;
 use crate::segment::Segment;
 
-/// Bytes that are read in addition to the requested ones: the batch may begin this far after its index entry.
+/// How many extra bytes a read fetches, because the index is sparse and the requested batch may begin this far after
+/// the nearest index entry.
 pub(crate) const SCAN_BYTES: u64 = 8 << 10;
-/// A read of more bytes first looks at the header of the batch before it. Copying them takes longer than another system
-/// call.
+/// The offset index may point to a batch before the requested one. A read larger than this skips that batch by first
+/// reading only its header, because the extra system call is cheaper than copying the unwanted bytes.
 const LARGE_READ_BYTES: u64 = 32 << 10;
 
 /// Whether a read may wait for the disk.
@@ -18,7 +19,7 @@ const LARGE_READ_BYTES: u64 = 32 << 10;
 pub enum ReadMode {
     /// Only data in the page cache is read. For threads that must not block.
     Cached,
-    /// The read waits for the disk if necessary.
+    /// The read waits for the disk if the data is not in the page cache.
     Blocking,
 }
 
@@ -42,7 +43,7 @@ pub(crate) fn corrupt(segment: &Segment, position: u64, reason: String) -> Error
     Error::Corrupt { path: segment.path.clone(), position, reason }
 }
 
-/// Fills `buf` from the file; `None` if the read would have to wait for the disk and may not.
+/// Fills `buf` from the file. Returns `None` if the data is not in the page cache and `mode` forbids blocking.
 pub(crate) fn fill(
     segment: &Segment,
     file: &dyn File,
@@ -54,7 +55,7 @@ pub(crate) fn fill(
     let result = match mode {
         ReadMode::Blocking => crate::io::read_exact_at(file, buf, position).map(Some),
         ReadMode::Cached => match file.try_read_at(buf, position) {
-            // A short read: some page is not in the cache. The requested range is within the written part of the file.
+            // The range lies within the written part of the file, so a short read means that a page is not cached.
             Ok(Some(n)) if n == buf.len() => Ok(Some(())),
             Ok(_) => Ok(None),
             Err(error) => Err(error),
@@ -63,8 +64,8 @@ pub(crate) fn fill(
     result.map_err(io)
 }
 
-/// The expected offset of a batch, from an index entry, the segment's base offset or the previous batch. No CRC covers
-/// offsets, so readers compare them: with a flipped bit, they would skip records.
+/// The offset that a batch should have according to an index entry, the segment's base offset or the previous batch.
+/// Readers check it because no CRC covers offsets, and a flipped bit would make them skip records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ExpectedOffset {
     /// The batch begins with this offset or, in a compacted segment, not before it.
@@ -85,14 +86,14 @@ impl ExpectedOffset {
         if holds && segment.end().is_none_or(|end| last < end) {
             return Ok(());
         }
-        Err(format!("the batch says that it holds offsets {first} to {last}, which cannot be: {self:?}"))
+        Err(format!("the batch has offsets {first} to {last}, but the expected offset is {self:?}"))
     }
 }
 
 /// A part of a segment in memory.
 struct Window {
     position: u64,
-    /// The expected offset of its first batch.
+    /// The offset that the first batch in the buffer should have, used to detect corruption.
     expected: ExpectedOffset,
     bytes: Vec<u8>,
 }
@@ -123,7 +124,7 @@ pub(super) fn read_segment(
     }
 
     let mut want = SCAN_BYTES + max_bytes as u64;
-    // The index names a batch before the requested one, and that batch can fill the whole window.
+    // The index points to a batch before the requested one, which could fill the whole buffer. Read only its header.
     if matches!(expected, ExpectedOffset::Last(last) if last < start)
         && want.min(end.saturating_sub(position)) > LARGE_READ_BYTES
     {
@@ -161,7 +162,7 @@ pub(super) fn read_segment(
 
 enum Selected {
     Batches(Bytes, Offset),
-    /// The part ends before the first requested batch is complete. Continue at `from`, with at least `bytes` bytes.
+    /// The buffer ends before the first requested batch is complete. Read at least `bytes` bytes starting at `from`.
     ReadOn {
         from: u64,
         bytes: usize,

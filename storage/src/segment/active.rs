@@ -1,4 +1,4 @@
-//! The active segment: the last one of a log, which the log's writer appends to.
+//! Writes to the active segment, which is the last segment of a log, and maintains its indexes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,22 +31,23 @@ pub(crate) struct ActiveSegment {
     latest: Option<TimeEntry>,
     /// The largest timestamp of the first batch.
     first_timestamp: Option<i64>,
-    /// The file may have zeros after its batches, up to this position.
+    /// The position up to which the file may be preallocated with zeros.
     prepared: u64,
-    /// Whether bytes after the batches were cut off, and no sync has covered that.
+    /// Whether the file was truncated since the last sync.
     cut_unsynced: bool,
 }
 
-/// The number of zeros that are written after the batches, so that following writes need not extend the file.
+/// How many zero bytes are preallocated after the batches, so that subsequent writes do not have to extend the file.
 ///
 /// A sync after a write into existing blocks writes only the data. If the file was extended, it also writes the file's
 /// length and blocks, which takes nearly twice as long on ext4. Therefore a small write also writes zeros for the next
 /// writes.
 pub(crate) const PREPARE_BYTES: u64 = 256 << 10;
-/// Larger writes write no zeros, which would double their size.
+/// Writes larger than this do not preallocate, because the zeros would double the amount written.
 const PREPARED_WRITE_BYTES_MAX: u64 = 64 << 10;
 
-/// The position at which a file ends after a write of `[begin, end)`. Before the write, its zeros ended at `prepared`.
+/// Returns the file's length, including preallocated zeros, after a write of `[begin, end)`. `prepared` is where the
+/// preallocated zeros ended before the write.
 pub(crate) fn prepare_to(begin: u64, end: u64, prepared: u64, segment_bytes: u64) -> u64 {
     if end <= prepared || end - begin > PREPARED_WRITE_BYTES_MAX {
         return end;
@@ -85,7 +86,7 @@ impl ActiveSegment {
         Ok(Self::over(base, path, file, index_interval_bytes))
     }
 
-    /// A segment over an open file, without known batches. The caller notes them.
+    /// Wraps an open file as an empty segment. The caller then registers the file's batches by calling `note` for each.
     pub(crate) fn over(base: Offset, path: PathBuf, file: Arc<dyn File>, index_interval_bytes: u64) -> Self {
         Self::with_indexes(base, path, file, OffsetIndex::default(), TimeIndex::default(), index_interval_bytes)
     }
@@ -118,8 +119,9 @@ impl ActiveSegment {
         }
     }
 
-    /// A segment over an open file that has the batches in `known`, with these indexes. `first` is the header of its
-    /// first batch, which is needed only if the arrivals are unknown. The caller notes the following batches.
+    /// Reopens a segment during recovery without scanning its leading batches, which `known` (an entry of
+    /// `segment-checkpoint`) and the given indexes describe. `first` is the first batch's header, needed only to
+    /// estimate unknown append times. The caller then calls `note` for each later batch.
     pub(crate) fn resumed(
         known: &ManifestEntry,
         path: PathBuf,
@@ -153,7 +155,7 @@ impl ActiveSegment {
         self.rule.set_interval(bytes);
     }
 
-    /// Adds a batch that follows the known ones in the file.
+    /// Updates the segment's size and indexes for the next batch in the file.
     pub(crate) fn note(&mut self, header: &BatchHeader) {
         let position = self.bytes();
         // The log rolls before a relative offset overflows.
@@ -174,7 +176,7 @@ impl ActiveSegment {
         self.shared.bytes.store(position + header.total_bytes() as u64, Ordering::Release);
     }
 
-    /// Adds the largest timestamp to the time index.
+    /// Adds the segment's largest timestamp to the time index, unless the index already has it.
     fn note_latest(&self) {
         if let Some(latest) = self.latest {
             self.opened.times.push(latest);
@@ -189,8 +191,8 @@ impl ActiveSegment {
         u64::try_from(now.saturating_sub(first)).unwrap_or(0)
     }
 
-    /// Estimates unknown arrivals. `modified` is the time of the file, `before` the last arrival in the previous
-    /// segment.
+    /// Estimates when the segment's first and last append arrived, if these times are unknown. `modified` is the file's
+    /// modification time, and `before` is the last arrival time in the previous segment.
     pub(crate) fn estimate_arrivals(&self, modified: Option<i64>, before: i64, now: i64) {
         if self.bytes() > 0 {
             let known = self.shared.arrivals.get();
@@ -200,32 +202,34 @@ impl ActiveSegment {
         }
     }
 
-    /// Sets the file's time to the last arrival. If that fails, the file has a later time.
+    /// Sets the file's modification time to the time of the last append, because recovery may estimate the records' age
+    /// from it. A failure is harmless: the records can only appear younger, and be retained longer.
     pub(crate) fn date_file(&self) {
         let last = self.shared.arrivals.get().last;
         if last > i64::MIN
             && let Err(error) = self.opened.file.set_modified(last)
         {
-            tracing::debug!(path = %self.shared.path.display(), %error, "the time of the file was not set");
+            tracing::debug!(path = %self.shared.path.display(), %error, "could not set the modification time");
         }
     }
 
-    /// Whether an index file has reached `bytes` bytes. The time index reserves space for its last entry.
+    /// Whether the offset index or the time index has reached the size limit `bytes`, so that the log must roll. The
+    /// time index's size includes the final entry that is added at the roll.
     pub(crate) fn has_full_index(&self, bytes: u64) -> bool {
         let offsets = self.opened.index.len() as u64;
         let times = self.opened.times.len() as u64;
         offsets >= bytes / IndexEntry::BYTES as u64 || times + 1 >= bytes / TimeEntry::BYTES as u64
     }
 
-    /// The number of zeros that a write of `bytes` bytes would add.
+    /// The number of zero bytes that a write of `bytes` bytes would preallocate.
     pub(crate) fn prepared_by(&self, bytes: u64, segment_bytes: u64) -> u64 {
         let begin = self.bytes();
         let end = self.bytes() + bytes;
         prepare_to(begin, end, self.prepared, segment_bytes) - end
     }
 
-    /// Appends the batches in one call and makes them visible to readers. With `segment_bytes`, the largest size of the
-    /// file, the write may add zeros for the next ones.
+    /// Appends the batches in one write and makes them visible to readers. If `segment_bytes` is given, the write may
+    /// also preallocate zeros, up to that file size.
     pub(crate) fn write(&mut self, batches: &[SequencedBatch], segment_bytes: Option<u64>) -> std::io::Result<()> {
         let mut parts: Vec<_> = batches.iter().flat_map(SequencedBatch::parts).collect();
         let begin = self.bytes();
@@ -251,14 +255,16 @@ impl ActiveSegment {
         self.opened.file.as_ref()
     }
 
-    /// Writes `.index` and `.timeindex`. Returns the manifest entry for the segment up to `end`, which was synced.
+    /// Writes `.index` and `.timeindex`. Returns the `segment-checkpoint` entry that describes the segment up to offset
+    /// `end`, to which it must be synced.
     pub(crate) fn write_indexes(&self, io: &dyn Io, end: Offset) -> Result<ManifestEntry, Error> {
         let (entry, indexes) = self.indexes(end);
         indexes.write(io, &self.shared.path)?;
         Ok(entry)
     }
 
-    /// The manifest entry for the segment up to `end`, and the index files that belong to it.
+    /// Builds the `segment-checkpoint` entry that describes the segment up to offset `end`, and the contents of its
+    /// index files.
     pub(crate) fn indexes(&self, end: Offset) -> (ManifestEntry, IndexFiles) {
         let files = IndexFiles {
             index: self.opened.index.to_bytes(),
@@ -273,7 +279,7 @@ impl ActiveSegment {
         Arc::clone(&self.opened)
     }
 
-    /// The manifest entry without checksums.
+    /// Builds the segment's entry for `segment-checkpoint`, without the checksums of its index files.
     pub(crate) fn entry_without_checksums(&self, end: Offset) -> ManifestEntry {
         ManifestEntry {
             base: self.shared.base,
@@ -285,7 +291,8 @@ impl ActiveSegment {
         }
     }
 
-    /// The segment as a sealed one that ends at `end`. `entry` is its manifest entry if the indexes were written.
+    /// Returns a sealed version of this segment that ends at `end`. `entry` is its entry in `segment-checkpoint` if the
+    /// indexes were written.
     pub(crate) fn seal(
         &self,
         disk: &Disk,
@@ -299,13 +306,13 @@ impl ActiveSegment {
         let sealed = Segment::sealed(disk.clone(), path, &self.entry_without_checksums(end), sums, may_have_gaps);
         sealed.dense_from.store(self.shared.dense_from.load(Ordering::Acquire), Ordering::Release);
         if let Body::Sealed(Sealed { key, .. }) = &sealed.body {
-            // Readers at the log's end still use it.
+            // Keep the file open, because readers near the end of the log still use it.
             disk.cache.put(*key, Arc::clone(&self.opened));
         }
         Arc::new(sealed)
     }
 
-    /// Syncs the file, including a cut.
+    /// Syncs the file, which also makes an earlier truncation durable.
     pub(crate) fn sync(&mut self) -> std::io::Result<()> {
         self.gate.sync(self.opened.file.as_ref())?;
         self.cut_unsynced = false;
@@ -316,17 +323,17 @@ impl ActiveSegment {
         &self.gate
     }
 
-    /// Whether a power cut may bring back bytes that were cut off.
+    /// Whether the file was truncated since the last sync, so that a power cut could bring the removed bytes back.
     pub(crate) fn has_unsynced_cut(&self) -> bool {
         self.cut_unsynced
     }
 
-    /// Whether there may be zeros after the batches.
+    /// Whether the file may have preallocated zeros after its batches.
     pub(crate) fn is_prepared(&self) -> bool {
         self.prepared > self.bytes()
     }
 
-    /// Removes everything after the batches: zeros, and the rest of a failed write.
+    /// Truncates the file after its last batch, removing preallocated zeros and the remains of a failed write.
     pub(crate) fn cut_to_end(&mut self) -> std::io::Result<()> {
         self.opened.file.set_len(self.bytes())?;
         self.date_file();

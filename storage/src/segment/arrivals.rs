@@ -1,18 +1,18 @@
-//! The times at which records arrived. Retention and compaction count a record's age from its arrival in this log,
-//! never from its timestamp, which the producer chooses.
+//! Tracks when records arrived. Retention and compaction measure a record's age from its arrival in this log, never
+//! from its timestamp, which the producer chooses.
 //!
-//! A log keeps the time of the first and the last append of each segment, and `segment-checkpoint` stores these times.
-//! If they are lost, they are estimated from the file's time ([`ArrivalHints`]). An estimate is never earlier than the
-//! known arrivals before it, so records live longer after a loss, never shorter. The only exception are a few seconds
-//! after a power cut, when the file's time may be old.
+//! A log keeps the times of each segment's first and last append, and stores them in `segment-checkpoint`. If they are
+//! lost, they are estimated from the file's modification time ([`ArrivalHints`]). An estimate is never earlier than the
+//! known arrival times before it, so such a loss can only lengthen retention. The one exception is a power cut, after
+//! which the modification time may be a few seconds too early.
 //!
-//! Arrivals are wall-clock times, since they must outlive the process. The wall clock may jump; the monotonic clock
-//! shows by how much ([`LogClock`]). A jump never makes a segment older: after a jump forward, all arrivals move
-//! forward by the same amount; after a jump back, only those that would lie in the future move.
+//! Arrival times use the wall clock, because they must survive a restart. If the wall clock jumps, the monotonic clock
+//! shows by how much ([`LogClock`]). A jump never makes a segment older: after a forward jump, all arrival times move
+//! forward by the same amount; after a backward jump, only those that would lie in the future move.
 //!
-//! Two cases cannot be detected. A clock that is far ahead when the node starts, and stays so until retention runs,
-//! looks like a machine that was off for a long time. If the clock is ahead when records arrive and is set right while
-//! the node is stopped, these records live longer by as much as it was ahead.
+//! Two clock errors cannot be detected. A clock that is far ahead from startup until retention runs looks like a
+//! machine that was off for a long time. And if the clock is ahead when records arrive and is corrected while the node
+//! is stopped, those records are kept longer by the size of the error.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -28,19 +28,19 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// For a segment without appends, or with unknown arrivals.
+    /// The value for a segment without appends, or with unknown arrival times.
     pub(crate) const NONE: Self = Self { first: i64::MIN, last: i64::MIN };
 
     pub(crate) fn is_known(self) -> bool {
         self.last > i64::MIN
     }
 
-    /// These arrivals and one more append, at `now`.
+    /// Returns the arrival times after one more append at `now`.
     fn with(self, now: i64) -> Self {
         Self { first: if self.is_known() { self.first } else { now }, last: self.last.max(now) }
     }
 
-    /// The arrivals of two segments that become one.
+    /// Combines the arrival times of two segments that are merged.
     pub(crate) fn join(self, other: Self) -> Self {
         match (self.is_known(), other.is_known()) {
             (true, true) => Self { first: self.first.min(other.first), last: self.last.max(other.last) },
@@ -49,14 +49,14 @@ impl Arrivals {
         }
     }
 
-    /// These arrivals after the wall clock has jumped by `jump` ms to `now`.
+    /// Returns the arrival times adjusted for a wall clock jump of `jump` ms to `now`.
     fn after_jump(self, jump: i64, now: i64) -> Self {
         let moved = |at: i64| if jump > 0 || at > now { at.saturating_add(jump).min(now) } else { at };
         if self.is_known() { Self { first: moved(self.first), last: moved(self.last) } } else { self }
     }
 }
 
-/// The arrivals of a segment, shared with its readers. Only the log's writer changes them.
+/// The times of a segment's first and last append, shared with its readers. Only the log's writer changes them.
 #[derive(Debug)]
 pub(crate) struct SharedArrivals {
     first: AtomicI64,
@@ -82,28 +82,30 @@ impl SharedArrivals {
     }
 }
 
-/// The information from which unknown arrivals are estimated. All times are in ms.
+/// The information from which the times of a segment's first and last append are estimated when they are unknown. All
+/// times are in ms.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ArrivalHints {
-    /// The known arrivals, which may cover only the beginning of the segment.
+    /// The known arrival times, which may cover only the beginning of the segment.
     pub(crate) known: Arrivals,
-    /// When the file was last changed. `None` if the system does not say.
+    /// The file's modification time, if it is available.
     pub(crate) modified: Option<i64>,
     /// The timestamp of the first batch, if it was read.
     pub(crate) first_timestamp: Option<i64>,
     pub(crate) max_timestamp: i64,
-    /// The last arrival in the previous segment.
+    /// The time of the last append to the previous segment, which is a lower bound for the estimate.
     pub(crate) before: i64,
 }
 
 impl ArrivalHints {
-    /// The estimated arrivals. The file's time decides, but the last append is not earlier than any known time before
-    /// it, and not earlier than the timestamps of its records: tools that unpack archives may set any file time.
+    /// Estimates when the segment's first and last appends happened, from the file's modification time. Tools that
+    /// extract archives can set that time too early, so known earlier append times and the records' timestamps serve as
+    /// lower bounds for the last append.
     pub(crate) fn arrivals(self, now: i64) -> Arrivals {
         let made = |timestamp: &i64| *timestamp <= now;
         let floor = Some(self.max_timestamp).filter(made).unwrap_or(i64::MIN).max(self.before).max(self.known.last);
         let last = self.modified.unwrap_or(now).max(floor).min(now);
-        // If this is too early, only the next segment begins early.
+        // An estimate that is too early only makes the log roll early.
         let first = self.first_timestamp.filter(made).unwrap_or(i64::MIN).max(self.before);
         let first = if self.known.is_known() { self.known.first } else { first };
         Arrivals { first: if first > i64::MIN { first.min(last) } else { last }, last }
@@ -113,9 +115,10 @@ impl ArrivalHints {
 /// Detects jumps of the wall clock. Shared with the log's readers.
 #[derive(Debug)]
 pub(crate) struct LogClock {
-    /// The wall clock minus the monotonic clock, in ms, when the time was last set.
+    /// The wall clock minus the monotonic clock, in ms, when the time was last set. A change in this difference reveals
+    /// a wall clock jump.
     difference: AtomicI64,
-    /// Whether arrivals were changed after a jump, and the disk still has the old ones.
+    /// Whether the segments' append times were adjusted for a wall clock jump and have not been saved since.
     is_unsaved: AtomicBool,
 }
 
@@ -130,17 +133,18 @@ impl LogClock {
         if jump.saturating_abs() > JUMP_MS { jump } else { 0 }
     }
 
-    /// The time to compare the log's arrivals with: the wall clock, minus a jump that the arrivals do not include yet.
+    /// The current time for computing record ages: the wall clock, minus any jump that has not yet been applied to the
+    /// arrival times.
     pub(crate) fn time(&self, now: Moment) -> Timestamp {
         Timestamp::from_millis(now.wall.millis().saturating_sub(self.jump(now)))
     }
 
-    /// Whether a jump has made the arrivals on the disk wrong.
+    /// Whether the segments' append times must be saved again because the wall clock has jumped.
     pub(crate) fn needs_save(&self, now: Moment) -> bool {
         self.is_unsaved.load(Ordering::Acquire) || self.jump(now) != 0
     }
 
-    /// Sets the time. If the wall clock has jumped, returns how the arrivals must be changed.
+    /// Updates the clock. If the wall clock has jumped, returns a function that adjusts arrival times for the jump.
     pub(crate) fn tell(&self, now: Moment) -> Option<impl Fn(Arrivals) -> Arrivals + use<>> {
         let jump = self.jump(now);
         self.difference.store(now.clock_difference_ms(), Ordering::Release);
@@ -151,7 +155,7 @@ impl LogClock {
         Some(move |arrivals: Arrivals| arrivals.after_jump(jump, now.wall.millis()))
     }
 
-    /// Whether arrivals must be saved. The caller saves them, so the next call returns false.
+    /// Returns whether adjusted arrival times must be saved, and clears that flag. The caller must then save them.
     pub(crate) fn take_unsaved(&self) -> bool {
         self.is_unsaved.swap(false, Ordering::AcqRel)
     }
@@ -165,8 +169,8 @@ mod tests {
 
     const NOW: i64 = 1_000;
 
-    /// Lost arrivals are estimated from the file's time, but never later than now or earlier than the known arrivals
-    /// before them.
+    /// Lost arrival times are estimated from the file's time, but never later than now or earlier than the known
+    /// arrival times before them.
     #[test]
     fn lost_arrivals_are_estimated() {
         let none = Arrivals::NONE;
@@ -174,7 +178,7 @@ mod tests {
         let known = Arrivals { first: 300, last: 400 };
         for (known, modified, timestamps, before, (first, last)) in [
             (none, Some(700), (600, 650), none_before, (600, 700)),
-            // Old timestamps do not make arrivals old.
+            // Old timestamps do not make arrival times old.
             (none, Some(700), (5, 6), none_before, (5, 700)),
             (none, Some(700), (5, 6), 650, (650, 700)),
             // The file's time is in the future, unknown, or from an archive.

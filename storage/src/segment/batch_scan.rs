@@ -1,4 +1,4 @@
-//! Reads a segment's file batch by batch, and measures the bytes after its last good batch.
+//! Scans a segment file batch by batch, and measures any damaged bytes after the last valid batch.
 
 use bytes::{Bytes, BytesMut};
 use tidegate_types::{BatchError, BatchHeader, Offset, StoredBatch, limits};
@@ -7,7 +7,7 @@ use crate::io::{File, read_exact_at};
 
 /// Reads the file from byte `from` on, checks the CRC of each batch, and passes the batch and its position to `visit`.
 /// Returns `None` if the file ends with a whole batch, or with a batch and zeros. Otherwise returns the error after the
-/// last good batch, which may come from `visit`.
+/// last valid batch, which may come from `visit`.
 ///
 /// # Errors
 /// Only if the file cannot be read.
@@ -54,7 +54,8 @@ pub(crate) fn scan(
     Ok(None)
 }
 
-/// The error at `position`, unless the rest of the file consists of zeros.
+/// Handles a position that has no valid batch. Returns `reason` as the damage, or `None` if the rest of the file is
+/// only preallocated zeros.
 fn no_batch(file: &dyn File, position: u64, reason: String) -> std::io::Result<Option<String>> {
     let mut at = position;
     let mut buf = vec![0; ZEROS_CHUNK_BYTES];
@@ -70,10 +71,10 @@ fn no_batch(file: &dyn File, position: u64, reason: String) -> std::io::Result<O
     }
 }
 
-/// The bytes after the last good batch of a segment.
+/// The bytes after the last valid batch of a segment.
 #[derive(Debug, Clone)]
 pub(crate) struct Damage {
-    /// The number of bytes up to the last one that is not zero.
+    /// The length of the damaged data in bytes, not counting trailing zeros.
     pub(crate) bytes: u64,
     pub(crate) reason: String,
 }
@@ -84,10 +85,11 @@ pub(crate) fn check_next(header: &BatchHeader, next: Offset, may_have_gaps: bool
     if first == next || may_have_gaps && first > next {
         return Ok(());
     }
-    Err(format!("the batch begins at offset {first}, but {next} comes next"))
+    Err(format!("the batch begins at offset {first}, but {next} was expected"))
 }
 
-/// The number of bytes from `position` to the last one that is not zero.
+/// Returns how many bytes the file has from `position` on, not counting trailing zeros, which may be preallocated
+/// space.
 pub(crate) fn written_behind(file: &dyn File, position: u64) -> std::io::Result<u64> {
     let mut end = file.len()?;
     let mut buf = vec![0; ZEROS_CHUNK_BYTES];

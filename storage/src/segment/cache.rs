@@ -11,9 +11,9 @@ use super::index::{IndexEntry, OffsetIndex};
 use super::time_index::{TimeEntry, TimeIndex};
 use crate::io::File;
 
-/// The largest number of open sealed segments.
+/// The maximum number of sealed segments that are kept open.
 const SEGMENTS_MAX: usize = 256;
-/// The largest size of their indexes in memory. A single larger index is allowed.
+/// The maximum total size of the cached indexes. A single segment may exceed it.
 const INDEX_BYTES_MAX: usize = 64 << 20;
 
 /// What is needed to read a segment: its open file and its indexes.
@@ -22,7 +22,8 @@ pub(crate) struct OpenSegment {
     pub(crate) file: Arc<dyn File>,
     pub(crate) index: OffsetIndex,
     pub(crate) times: TimeIndex,
-    /// See [`FileRange::share_active_guard`](crate::FileRange::share_active_guard).
+    /// The guard, such as a permit for an open file, that all readers of this segment share. See
+    /// [`FileRange::share_active_guard`](crate::FileRange::share_active_guard).
     pub(crate) readers_guard: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
 }
 
@@ -41,7 +42,8 @@ impl OpenSegment {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct CacheKey(u64);
 
-/// The cache. When it is full, the least recently used segments are closed.
+/// Keeps recently read sealed segments open, with their indexes in memory. When it is full, the least recently used
+/// segments are closed.
 #[derive(Debug, Default)]
 pub(crate) struct SegmentCache {
     next_key: AtomicU64,
@@ -57,7 +59,7 @@ struct OpenSegments {
 
 #[derive(Debug)]
 struct Cached {
-    /// The value of [`OpenSegments::uses`] at the last use.
+    /// When the segment was last used, as a value of the counter [`OpenSegments::uses`]. The lowest is evicted first.
     last_use: u64,
     opened: Arc<OpenSegment>,
 }
@@ -82,7 +84,7 @@ impl SegmentCache {
         Some(Arc::clone(&cached.opened))
     }
 
-    /// Adds an open segment. May close others.
+    /// Adds an open segment, and closes the least recently used segments if the cache is full.
     pub(crate) fn put(&self, key: CacheKey, opened: Arc<OpenSegment>) {
         let mut closed = Vec::new();
         let mut open = self.lock();
@@ -100,7 +102,7 @@ impl SegmentCache {
             closed.push(opened);
         }
         drop(open);
-        // Files are closed without the lock.
+        // Close the files outside the lock.
         drop(closed);
     }
 

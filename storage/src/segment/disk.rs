@@ -1,4 +1,5 @@
-//! What the logs of a data directory share: the file system, the open segments, the free space, and the journal.
+//! The resources that all logs in a data directory share: the file system, the segment cache, the free space and the
+//! journal.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use crate::files::suspect_segments::SuspectSegments;
 use crate::io::{DiskSpace, Io};
 use crate::journal::Journal;
 
-/// Shared by all logs of a data directory. Cheap to clone.
+/// The resources shared by all logs in a data directory. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Disk {
     pub(crate) io: Arc<dyn Io>,
@@ -23,8 +24,9 @@ pub(crate) struct Disk {
     pub(crate) journal: Arc<Journal>,
 }
 
-/// Reserves the last free space of a disk for everything but records. Trims, retention, deleting topics and the
-/// metadata have to write a little before they can free space. If records could fill the disk, no space could be freed.
+/// Keeps records from using the last free space on a disk. Record deletion, retention, topic deletion and metadata
+/// changes must write a little data before they can free any, so space could never be freed if records filled the disk
+/// completely.
 #[derive(Debug)]
 pub(crate) struct FreeSpaceGuard {
     io: Arc<dyn Io>,
@@ -32,24 +34,26 @@ pub(crate) struct FreeSpaceGuard {
     kept: u64,
     /// Bytes that may be written before the free space is measured again.
     until_measure: AtomicU64,
-    /// Whether records are refused because the disk is full.
+    /// Whether records are rejected because the disk is full.
     is_full: AtomicBool,
-    /// If records are refused: the free bytes that are needed before they are accepted again.
+    /// If records are rejected: the free bytes that are needed before they are accepted again.
     wanted: AtomicU64,
-    /// Whether the system refused a write although it reported free space, as with a quota. Only a successful write
-    /// ends this state.
+    /// Whether a write failed for lack of space although the file system reported free space, as happens with a disk
+    /// quota. Only a successful write clears this flag.
     is_refused_by_system: AtomicBool,
 }
 
-/// At most this fraction of the disk is reserved.
+/// Caps the disk space that is reserved for deletions and metadata changes at the disk's size divided by this number.
+/// Records cannot use the reserved space.
 const KEPT_PART: u64 = 16;
-/// Bytes that are written between two measurements. Other programs may write to the disk too.
+/// The free space is measured again after at most this many bytes, because other programs may also write to the disk.
 const MEASURE_BYTES: u64 = 1 << 20;
-/// The smallest free space in which a record fits.
+/// The minimum free space, in bytes, that counts as enough to write a record.
 const SMALLEST_BYTES: u64 = 4 << 10;
 
 impl FreeSpaceGuard {
-    /// Reserves `kept` bytes of the disk that has `root`, or a sixteenth of the disk if that is less.
+    /// Reserves `kept` bytes, or a sixteenth of the disk if that is less, on the disk that holds `root`. Records cannot
+    /// use the reserved space.
     pub(crate) fn new(io: Arc<dyn Io>, root: &Path, kept: u64) -> Self {
         let until_measure = AtomicU64::new(0);
         let wanted = AtomicU64::new(0);
@@ -58,7 +62,7 @@ impl FreeSpaceGuard {
         Self { io, root: root.to_owned(), kept, until_measure, is_full, wanted, is_refused_by_system }
     }
 
-    /// Takes space for `bytes` bytes of records.
+    /// Claims disk space for `bytes` bytes of records.
     ///
     /// # Errors
     /// [`Error::Io`] with [`std::io::ErrorKind::StorageFull`] if only the reserved space would be left.
@@ -68,19 +72,19 @@ impl FreeSpaceGuard {
         }
         self.note_full(true);
         let text = format!(
-            "records may not take the last {} bytes of the disk, at most a sixteenth of it (log.min.free.bytes)",
+            "only reserved space is left (log.min.free.bytes: {} bytes, at most a sixteenth of the disk)",
             self.kept
         );
         let source = std::io::Error::new(std::io::ErrorKind::StorageFull, text);
         Err(Error::Io { action: "write to", path: self.root.clone(), source })
     }
 
-    /// Checks that a file of the journal leaves as much space to records as it takes.
+    /// Checks that a new journal file of `bytes` bytes would use at most half of the space available for records.
     ///
     /// # Errors
-    /// [`Error::Io`], with [`std::io::ErrorKind::StorageFull`] if it does not.
+    /// [`Error::Io`], with [`std::io::ErrorKind::StorageFull`] if the file would use more.
     pub(crate) fn check_spare(&self, bytes: u64) -> Result<(), Error> {
-        let found = self.io.room(&self.root).map_err(Error::io("read the free room of", &self.root))?;
+        let found = self.io.room(&self.root).map_err(Error::io("read the free space of", &self.root))?;
         if found.total > 0 && self.left_of(found) / 2 < bytes {
             return Err(Error::io("add a file to the journal of", &self.root)(std::io::ErrorKind::StorageFull.into()));
         }
@@ -88,7 +92,8 @@ impl FreeSpaceGuard {
         Ok(())
     }
 
-    /// Whether there is space for `bytes` more bytes. If so, they count as written.
+    /// Whether the disk has space for `bytes` more bytes of records. If so, they are deducted from the estimated free
+    /// space.
     ///
     /// # Errors
     /// [`Error::Io`] if the free space cannot be measured.
@@ -103,7 +108,7 @@ impl FreeSpaceGuard {
         self.measure(bytes)
     }
 
-    /// Notes that the system has refused a write because the disk is full.
+    /// Records that the system has rejected a write because the disk is full.
     pub(crate) fn was_full(&self) {
         self.until_measure.store(0, Ordering::Relaxed);
         let free = self.io.room(&self.root).map_or(0, |found| found.free);
@@ -112,19 +117,23 @@ impl FreeSpaceGuard {
         self.note_full(true);
     }
 
-    /// Notes a successful write.
+    /// Records that a write succeeded, which shows that the operating system no longer rejects writes for lack of
+    /// space.
     pub(crate) fn was_written(&self) {
         if self.is_refused_by_system.load(Ordering::Relaxed) {
             self.note_full(false);
         }
     }
 
-    /// Why records are refused; `None` if the disk is not full.
+    /// Returns a message for the operator if records are being rejected because the disk is full.
     pub(crate) fn why_full(&self) -> Option<String> {
         let root = self.root.display();
         let kept = self.kept;
         self.is_full.load(Ordering::Relaxed).then(|| {
-            format!("{root}: the disk has no room for records; its last {kept} bytes, at most a sixteenth of it, are kept from them (log.min.free.bytes)")
+            format!(
+                "{root}: the disk has no room for records, because its last {kept} bytes (at most a sixteenth of the \
+                 disk) are reserved (log.min.free.bytes)"
+            )
         })
     }
 
@@ -133,7 +142,7 @@ impl FreeSpaceGuard {
     /// # Errors
     /// [`Error::Io`] if the free space cannot be measured.
     pub(crate) fn check(&self) -> Result<DiskSpace, Error> {
-        let found = self.io.room(&self.root).map_err(Error::io("read the free room of", &self.root))?;
+        let found = self.io.room(&self.root).map_err(Error::io("read the free space of", &self.root))?;
         if found.total > 0 && self.left_of(found) < SMALLEST_BYTES {
             let kept = found.free.max(self.kept.min(found.total / KEPT_PART));
             self.wanted.store(kept.saturating_add(MEASURE_BYTES), Ordering::Relaxed);
@@ -144,19 +153,19 @@ impl FreeSpaceGuard {
         Ok(found)
     }
 
-    /// Free bytes without the reserved ones.
+    /// The free space available for records, which excludes the reserved space.
     fn left_of(&self, found: DiskSpace) -> u64 {
         found.free.saturating_sub(self.kept.min(found.total / KEPT_PART))
     }
 
-    /// Accepts records again if there are enough free bytes.
+    /// Stops rejecting records for a full disk once the `free` bytes reach the threshold in `wanted`.
     fn note_room(&self, free: u64) {
         if free >= self.wanted.load(Ordering::Relaxed) {
             self.note_full(false);
         }
     }
 
-    /// Changes whether records are refused, and logs each change once.
+    /// Changes whether records are rejected because the disk is full, and logs each change once.
     fn note_full(&self, is_full: bool) {
         if self.is_full.load(Ordering::Relaxed) == is_full || self.is_full.swap(is_full, Ordering::Relaxed) == is_full {
             return;
@@ -167,15 +176,19 @@ impl FreeSpaceGuard {
             self.is_refused_by_system.store(false, Ordering::Relaxed);
         }
         if is_full {
-            tracing::error!(%data_dir, kept, "the disk is full: records are refused until there is room again (retention, trim, or delete topics)");
+            tracing::error!(
+                %data_dir, kept,
+                "the disk is full: records are rejected until space is freed; lower the retention limits, trim \
+                 partitions or delete topics"
+            );
         } else {
-            tracing::info!(%data_dir, "the disk has room again: records are taken");
+            tracing::info!(%data_dir, "the disk has room again: records are accepted");
         }
     }
 
     #[cold]
     fn measure(&self, bytes: u64) -> Result<bool, Error> {
-        let found = self.io.room(&self.root).map_err(Error::io("read the free room of", &self.root))?;
+        let found = self.io.room(&self.root).map_err(Error::io("read the free space of", &self.root))?;
         if found.total == 0 {
             // This file system does not report its size.
             return Ok(true);
@@ -199,7 +212,7 @@ mod tests {
     use super::*;
     use crate::io::{FaultPlan, Faulty};
 
-    /// Records are refused exactly when only the reserved space would be left, and accepted as soon as there is space.
+    /// Records are rejected exactly when only the reserved space would be left, and accepted as soon as there is space.
     #[test]
     fn the_last_space_is_reserved() {
         let disk = Faulty::new();

@@ -1,6 +1,6 @@
-//! The sparse offset index of a segment: the position to begin reading at for an offset. It is kept in memory, and
-//! written next to a sealed segment in Kafka's format: 8 bytes an entry, the last offset of the batch relative to the
-//! segment's base offset, and the batch's position.
+//! A segment's sparse offset index, which maps an offset to the file position at which to start reading. It is kept in
+//! memory, and written next to a sealed segment in Kafka's format. Each 8-byte entry holds a batch's last offset,
+//! relative to the segment's base offset, and the batch's position.
 
 use tidegate_types::{BatchHeader, Offset};
 
@@ -13,7 +13,8 @@ pub struct IndexEntry {
     pub position: u32,
 }
 
-/// Bytes between two entries of a rebuilt index: Kafka's default. Reading works with any interval.
+/// The bytes of log data between two entries of a rebuilt index. Kafka's default is used, because reads work with any
+/// interval.
 pub(crate) const INDEX_INTERVAL_BYTES: u64 = 4096;
 
 impl IndexEntry {
@@ -28,12 +29,10 @@ pub struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    /// Appends an entry.
     pub(crate) fn push(&self, entry: IndexEntry) {
         self.entries.push(entry);
     }
 
-    /// The last entry, if there is one.
     pub(crate) fn last(&self) -> Option<IndexEntry> {
         self.len().checked_sub(1).and_then(|last| self.entries.get(last)).copied()
     }
@@ -61,7 +60,7 @@ impl OffsetIndex {
         self.entries.into_iter().collect()
     }
 
-    /// A copy of the entries at the front whose relative offset is below `end`.
+    /// Returns a copy of the index with only the entries below `end`, an offset relative to the segment's base offset.
     pub(crate) fn before(&self, end: u64) -> Self {
         let index = Self::default();
         self.entries
@@ -72,17 +71,16 @@ impl OffsetIndex {
         index
     }
 
-    /// The number of entries.
     pub fn len(&self) -> usize {
         self.entries.count()
     }
 
-    /// Whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The position at which to begin reading for the relative offset, from the last entry at or before it, or 0.
+    /// Returns the file position from which to search for an offset, given relative to the segment's base offset. This
+    /// is the position in the last index entry at or before that offset, or 0.
     pub fn lookup(&self, relative: u64) -> u64 {
         self.floor(relative).map_or(0, |entry| u64::from(entry.position))
     }
@@ -97,13 +95,13 @@ impl OffsetIndex {
         self.last_while(|entry| u64::from(entry.position) <= position)
     }
 
-    /// The last entry for which `is_before` holds. It holds for all entries before that one, too.
+    /// Binary search for the last entry that satisfies `is_before`, which must be true for a prefix of the entries.
     fn last_while(&self, is_before: impl Fn(&IndexEntry) -> bool) -> Option<IndexEntry> {
         let mut low = 0;
         let mut high = self.entries.count();
         while low < high {
             let middle = low.midpoint(high);
-            // An entry that is being written counts as later. The scan then only begins earlier.
+            // An entry that is still being written is treated as too late, which only makes the scan start earlier.
             match self.entries.get(middle) {
                 Some(entry) if is_before(entry) => low = middle + 1,
                 _ => high = middle,
@@ -119,7 +117,7 @@ impl OffsetIndex {
     }
 }
 
-/// Decides which batches get an index entry: the first one after each interval.
+/// Decides which batches get an index entry: the first one after every `index.interval.bytes` bytes of log data.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IndexRule {
     interval_bytes: u64,
@@ -135,12 +133,13 @@ impl IndexRule {
         self.interval_bytes = interval_bytes;
     }
 
-    /// Continues with `since_last_bytes` bytes of batches since the last entry.
+    /// Resumes indexing a reopened segment that has `since_last_bytes` bytes of batches after its last index entry.
     pub(crate) fn resume(&mut self, since_last_bytes: u64) {
         self.since_last_bytes = since_last_bytes;
     }
 
-    /// Counts a batch at `position`, and returns its entry if it gets one. The first batch of a segment never gets one.
+    /// Registers the batch at `position`, and returns an index entry for it if one is due. The first batch of a segment
+    /// is never indexed.
     pub(crate) fn batch(&mut self, base: Offset, header: &BatchHeader, position: u64) -> Option<IndexEntry> {
         let due = self.since_last_bytes > self.interval_bytes;
         if due {

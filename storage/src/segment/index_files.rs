@@ -1,4 +1,4 @@
-//! The files `.index` and `.timeindex` of a segment.
+//! Reads, writes and rebuilds a segment's `.index` and `.timeindex` files.
 
 use std::path::Path;
 
@@ -44,7 +44,7 @@ pub(crate) fn read_indexes(
             bytes => bytes.ok().flatten().filter(|bytes| crc32c::crc32c(bytes) == sum),
         };
         if bytes.is_none() {
-            tracing::warn!(path = %path.display(), "the index is lost or damaged; it is made again from the log");
+            tracing::warn!(path = %path.display(), "the index is lost or damaged; it will be rebuilt from the log");
         }
         Ok(bytes)
     };
@@ -80,7 +80,7 @@ pub(crate) fn rebuild_indexes(
     let damage = scan(file, 0, &mut |position, batch| {
         let header = &batch.header;
         if position >= extent.bytes {
-            return Err("the segment ends before it".to_owned());
+            return Err("the batch lies beyond the segment's expected end".to_owned());
         }
         check_next(header, next_offset, extent.may_have_gaps)?;
         next_offset = header.last_offset().next();

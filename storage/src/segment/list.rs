@@ -18,24 +18,26 @@ use crate::transactions::{AbortedList, SharedTransactions};
 #[derive(Debug)]
 pub(crate) struct SegmentList {
     pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
-    /// May be within the first segment. The writer raises it before it removes segments from the list. So a reader that
-    /// sees the shorter list also sees the new log start.
+    /// The log start offset, which may lie within the first segment. The writer raises it before it removes segments
+    /// from the list, so a reader that sees the shorter list also sees the new value.
     log_start: AtomicU64,
-    /// The writer adds an epoch before its first record. Epochs of trimmed records may still be listed.
+    /// The log's leader epochs. The writer adds an epoch before that epoch's first record. Epochs of deleted records
+    /// may still be listed.
     pub(crate) epochs: ArcSwap<LeaderEpochs>,
     pub(crate) clock: LogClock,
     pub(crate) transactions: SharedTransactions,
-    /// How often the log was truncated.
+    /// The number of truncations so far. Readers compare it to detect a truncation during a read.
     truncations: AtomicU64,
-    /// Held while files are removed or renamed, so that a truncation and the cleanup after a trim or a compaction do
-    /// not meet.
+    /// Held while files are removed or renamed, so that a truncation never runs concurrently with the removal of
+    /// segments that were compacted or fell below the log start offset.
     files: Mutex<()>,
 }
 
 /// The outcomes of a log's transactions at one moment.
 pub(crate) struct Outcomes {
     pub(crate) aborted: AbortedList,
-    /// A batch below this offset is plain, committed or in `aborted`.
+    /// The offset below which all transaction outcomes are known: every batch is non-transactional, committed, or
+    /// listed in `aborted`.
     pub(crate) decided_end: Offset,
     pub(crate) generation: u64,
 }
@@ -61,13 +63,13 @@ impl SegmentList {
         self.truncations.load(Ordering::Acquire)
     }
 
-    /// Replaces the list before a truncation changes the files.
+    /// Publishes the truncated log's segment list to readers. Call this before the truncation changes any segment file.
     pub(crate) fn replace_truncated(&self, segments: Vec<Arc<Segment>>) {
         self.segments.store(Arc::new(segments));
         self.truncations.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Repeats a read that has failed because the log was truncated meanwhile: the files of its segments have changed.
+    /// Runs `read`, and retries it if it fails because a concurrent truncation changed the segment files.
     pub(crate) fn read<T>(&self, read: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         loop {
             let truncations = self.truncations();
@@ -78,15 +80,17 @@ impl SegmentList {
         }
     }
 
-    /// A reader takes the outcomes before the segments. The writer removes batches before it forgets their abort. So
-    /// the reader knows each aborted batch that it finds.
+    /// Takes a snapshot of which transactions are aborted. Readers must call this before they load the segment list.
+    /// The writer forgets an aborted transaction after removing its batches, so in the opposite order a reader could
+    /// find aborted batches that the snapshot no longer lists.
     pub(crate) fn outcomes(&self) -> Outcomes {
         let transactions = self.transactions.read();
         let aborted = transactions.aborted.clone();
         Outcomes { aborted, decided_end: transactions.decided_end(), generation: transactions.generation }
     }
 
-    /// As [`SegmentList::read`], with the outcomes of the batches that the read finds.
+    /// Runs `read` with a snapshot of which transactions are aborted. Retries it if a concurrent truncation makes it
+    /// fail, or if the log's transaction state was replaced meanwhile.
     pub(crate) fn read_decided<T>(&self, read: impl Fn(&Outcomes) -> Result<T, Error>) -> Result<T, Error> {
         loop {
             let outcomes = self.outcomes();

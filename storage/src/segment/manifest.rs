@@ -1,5 +1,5 @@
-//! The segment manifest: which segments a start can use without reading them. For each segment it has the synced size,
-//! the end, and the checksums of the indexes.
+//! The segment manifest lists the segments that recovery can use without reading them. For each segment it records the
+//! synced size, the end offset and the checksums of the indexes.
 //!
 //! The manifest is the file `segment-checkpoint` in a partition's directory. It is replaced atomically, after a sync of
 //! the data that it describes:
@@ -12,10 +12,11 @@
 //! 9abcdef0                                                        CRC-32C of all lines above
 //! ```
 //!
-//! An entry has: base offset, end, bytes, largest timestamp, CRC-32C of `.index` and of `.timeindex`, and the arrivals
-//! of the segment's first and last append (ms of the wall clock). The last segment may have grown since.
+//! The fields of an entry are the base offset, end offset, size, largest timestamp, CRC-32C of `.index` and of
+//! `.timeindex`, and the wall-clock times in ms of the segment's first and last append. The last segment may have grown
+//! since its entry was written.
 //!
-//! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose checksums are
+//! Kafka has no such file, and ignores it. Recovery scans any segment that has no entry, or whose checksums are
 //! `ffffffff`.
 
 use std::fmt::Write as _;
@@ -28,7 +29,6 @@ use crate::Error;
 use crate::error::is_unreadable;
 use crate::io::{Io, read_small, write_atomically};
 
-/// The file's name.
 pub(crate) const FILE: &str = "segment-checkpoint";
 
 /// The checksums (CRC-32C) of a segment's index files.
@@ -39,21 +39,22 @@ pub(crate) struct IndexChecksums {
 }
 
 impl IndexChecksums {
-    /// No index files belong to the entry. Empty files have the checksum 0.
+    /// Marks an entry that has no index files. 0 cannot be used for this, because it is the checksum of an empty file.
     pub(crate) const NONE: Self = Self { index: u32::MAX, times: u32::MAX };
 }
 
-/// The synced part of a segment.
+/// An entry of `segment-checkpoint`. It describes the synced part of a segment, so that recovery need not scan that
+/// part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ManifestEntry {
     pub(crate) base: Offset,
     /// The offset after the last batch.
     pub(crate) end: Offset,
     pub(crate) bytes: u64,
-    /// `i64::MIN` without a batch.
+    /// The largest record timestamp in the segment; `i64::MIN` if the segment is empty.
     pub(crate) max_timestamp: i64,
     pub(crate) sums: IndexChecksums,
-    /// Unknown without a batch.
+    /// The times of the first and last append; unknown if the segment is empty.
     pub(crate) arrivals: Arrivals,
 }
 
@@ -63,13 +64,14 @@ impl ManifestEntry {
     }
 }
 
-/// Replaces the manifest.
+/// Atomically replaces `segment-checkpoint`, the file that lists a log's synced segments.
 pub(crate) fn write(io: &dyn Io, directory: &Path, entries: &[ManifestEntry]) -> Result<(), Error> {
     let path = directory.join(FILE);
     write_atomically(io, &path, to_text(entries).as_bytes()).map_err(Error::io("write", &path))
 }
 
-/// The entries in order. None if the file is missing or damaged: the start then reads the whole log.
+/// Reads the entries in order. Returns an empty list if the file is missing or damaged; recovery then scans the whole
+/// log.
 ///
 /// # Errors
 /// [`Error::Io`] for any other error, which may be temporary.
@@ -80,12 +82,12 @@ pub(crate) fn read(io: &dyn Io, directory: &Path) -> Result<Vec<ManifestEntry>, 
         Ok(None) => return Ok(Vec::new()),
         Err(error) if !is_unreadable(&error) => return Err(Error::io("read", &path)(error)),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "it cannot be read; the log is read instead");
+            tracing::warn!(path = %path.display(), %error, "could not read the file; scanning the log");
             return Ok(Vec::new());
         }
     };
     Ok(parse(&bytes).unwrap_or_else(|| {
-        tracing::warn!(path = %path.display(), "it is damaged; the log is read instead");
+        tracing::warn!(path = %path.display(), "the file is damaged; scanning the log instead");
         Vec::new()
     }))
 }
@@ -176,7 +178,7 @@ mod tests {
         assert_eq!(to_text(&entries()), summed(text));
     }
 
-    /// A manifest with any flipped bit, or cut at any byte, has no entries.
+    /// A manifest with any flipped bit, or truncated at any byte, has no entries.
     #[test]
     fn a_damaged_manifest_is_empty() {
         let disk = Faulty::new();

@@ -1,5 +1,6 @@
-//! Segments: files of batches. The log's writer appends to the [`ActiveSegment`]; when the log rolls, it is sealed and
-//! never written again. Readers share the [`Segment`] of either kind, and see only complete batches.
+//! Segments are the files that hold a log's batches. The writer appends to the [`ActiveSegment`]. When the log rolls,
+//! that segment is sealed and never written again. Readers access both kinds through a shared [`Segment`], and see only
+//! complete batches.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub(crate) use index_files::{IndexFiles, read_indexes};
 use index_files::{SegmentExtent, rebuild_indexes};
 pub(crate) use sync_gate::{SegmentEnd, SyncGate};
 
-/// The part of a segment that readers share.
+/// A log segment, active or sealed, as its readers see it.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base: Offset,
@@ -44,10 +45,10 @@ pub(crate) struct Segment {
     bytes: AtomicU64,
     /// The largest timestamp of the batches; `i64::MIN` without a batch.
     max_timestamp: AtomicI64,
-    /// From this offset on, each batch is known to have a record for each of its offsets. Only the batches that this
-    /// process has written or recovered are known.
+    /// The offset from which the segment is known to have a record at every offset, with no gaps from compaction. Only
+    /// batches that this process has written or scanned during recovery count.
     dense_from: AtomicU64,
-    /// Changed only by the log's writer.
+    /// The times of the segment's first and last append, which retention uses. Only the log's writer changes them.
     pub(crate) arrivals: SharedArrivals,
     body: Body,
 }
@@ -58,7 +59,7 @@ enum Body {
     Sealed(Sealed),
 }
 
-/// A sealed segment. Its file is opened when it is read.
+/// A sealed segment, that is, one that was rolled and receives no more appends. Its file is opened when it is read.
 #[derive(Debug)]
 struct Sealed {
     disk: Disk,
@@ -66,7 +67,8 @@ struct Sealed {
     sums: Option<IndexChecksums>,
     may_have_gaps: bool,
     key: CacheKey,
-    /// The open file of a segment that compaction is replacing. Opening it by name could return the new file.
+    /// Keeps the segment's file open while compaction replaces it, because opening it by name could return the new
+    /// file.
     pinned: ArcSwapOption<OpenSegment>,
 }
 
@@ -87,7 +89,7 @@ impl Segment {
         }
     }
 
-    /// The offsets that the segment has or may get.
+    /// The segment's offset range. For the active segment, it includes future offsets.
     pub(crate) fn offsets(&self) -> std::ops::Range<Offset> {
         self.base..self.end().unwrap_or(Offset::MAX)
     }
@@ -102,14 +104,14 @@ impl Segment {
         !self.may_have_gaps() && self.dense_from.load(Ordering::Acquire) <= start.get()
     }
 
-    /// Keeps this file open, whatever file gets its name.
+    /// Keeps the segment's file open, so that it stays readable even if another file is renamed over it.
     pub(crate) fn pin(&self, opened: Arc<OpenSegment>) {
         if let Body::Sealed(sealed) = &self.body {
             sealed.pinned.store(Some(opened));
         }
     }
 
-    /// Lets the file be closed and opened by its name again.
+    /// Undoes `pin`: the file may be closed, and later reopened by its path.
     pub(crate) fn unpin(&self) {
         if let Body::Sealed(sealed) = &self.body
             && let Some(opened) = sealed.pinned.load_full()
@@ -127,7 +129,8 @@ impl Segment {
         }
     }
 
-    /// A sealed segment as `known` describes it. `sums` are the checksums of its indexes, if they were written.
+    /// Creates a sealed segment from `known`, its entry in `segment-checkpoint`. `sums` are the checksums of its index
+    /// files, if they were written.
     pub(crate) fn sealed(
         disk: Disk,
         path: PathBuf,
@@ -158,7 +161,7 @@ impl Segment {
         matches!(self.body, Body::Sealed(_))
     }
 
-    /// The open file with its indexes, if it is open. Otherwise [`Segment::open`] has to wait for the disk.
+    /// Returns the file and its indexes if they are already open. Otherwise use [`Segment::open`], which may block.
     pub(crate) fn if_open(&self) -> Option<Arc<OpenSegment>> {
         match &self.body {
             Body::Active(opened) => Some(Arc::clone(opened)),

@@ -1,5 +1,5 @@
-//! Rules for the segments of a log: none is missing, each begins where the previous one ends, and no synced record is
-//! lost. Recovery refuses a log that breaks one of them; `inspect` reports all.
+//! Checks that a log's segments are consistent: none is missing, each starts where the previous one ends, and no synced
+//! record is lost. Recovery rejects a log at the first violation, whereas `inspect` reports all violations.
 
 use tidegate_types::Offset;
 
@@ -9,7 +9,7 @@ use super::manifest::ManifestEntry;
 /// The log begins at `start`, and all records below `synced` were synced.
 ///
 /// # Errors
-/// The reason, also in the following functions.
+/// A description of the violation, as for all functions in this module.
 pub(crate) fn check_first_segment(
     first: Option<Offset>,
     manifest: &[ManifestEntry],

@@ -1,56 +1,56 @@
-//! The syncs of an active segment's file, which the log's writer and other threads start.
+//! Serializes the syncs of an active segment's file, which both the log's writer and background threads can start.
 //!
-//! Linux reports a failed write-back to only one of two concurrent syncs of an open file. So the syncs run one after
-//! the other, and after a failure none succeeds.
+//! If two syncs of the same open file run concurrently, Linux reports a failed write-back to only one of them. The
+//! syncs therefore run one at a time, and after one fails, all later syncs fail too.
 
 use parking_lot::Mutex;
 use tidegate_types::Offset;
 
 use crate::io::File;
 
-/// A place in a segment.
+/// The end of a segment at some moment, as both an offset and a size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SegmentEnd {
-    /// The offset after the batches.
+    /// The offset after the last batch.
     pub(crate) offset: Offset,
-    /// Their size.
+    /// The total size of the batches.
     pub(crate) bytes: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct SyncGate {
-    /// Held during a sync.
+    /// Held during a sync, so that only one sync of the file runs at a time.
     syncing: Mutex<()>,
-    /// Never held during I/O.
+    /// The requested and completed syncs. This lock is never held during I/O.
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// What the next sync is asked to cover.
+    /// The point up to which the next sync must make the segment durable.
     requested: Option<SegmentEnd>,
-    /// The last request that a sync has covered.
+    /// The latest requested point up to which the segment has been synced.
     synced: Option<SegmentEnd>,
-    /// Whether a thread calls [`SyncGate::sync_requested`] until there is no request.
+    /// Whether some thread is responsible for calling [`SyncGate::sync_requested`] until no request is pending.
     has_runner: bool,
     failure: Option<String>,
 }
 
 impl SyncGate {
-    /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call
-    /// [`SyncGate::sync_requested`] until that returns false; otherwise another thread does.
+    /// Requests a sync up to `end`, which must already be written. If this returns true, the caller must call
+    /// [`SyncGate::sync_requested`] until that returns false. Otherwise another thread is already doing so.
     pub(crate) fn request(&self, end: SegmentEnd) -> bool {
         let mut state = self.state.lock();
         state.requested = Some(end);
         !std::mem::replace(&mut state.has_runner, true)
     }
 
-    /// Waits for the running sync, and syncs the file.
+    /// Waits for any sync of the file that is in progress, and then syncs the file.
     pub(crate) fn sync(&self, file: &dyn File) -> std::io::Result<()> {
         self.sync_as(file, false).map(drop)
     }
 
-    /// As [`SyncGate::sync`], if there is a request that no sync has taken. Returns whether it has synced the file.
+    /// Like [`SyncGate::sync`], but syncs only if a request is pending. Returns whether it synced the file.
     pub(crate) fn sync_requested(&self, file: &dyn File) -> std::io::Result<bool> {
         self.sync_as(file, true)
     }
@@ -74,7 +74,8 @@ impl SyncGate {
         synced.map(|()| true)
     }
 
-    /// The last request that a sync has covered, or the error of a sync. Does not block.
+    /// Returns the latest requested point up to which the segment has been synced, or the error if a sync failed. Does
+    /// not block.
     pub(crate) fn progress(&self) -> std::io::Result<Option<SegmentEnd>> {
         let state = self.state.lock();
         state.failure.clone().map_or(Ok(state.synced), |failure| Err(std::io::Error::other(failure)))

@@ -1,14 +1,14 @@
-//! The sparse time index of a segment: the position to begin searching at for a timestamp. It is kept in memory, and
-//! written next to a sealed segment in Kafka's format: 12 bytes an entry, the largest timestamp so far, and the last
-//! offset of its batch relative to the segment's base offset.
+//! A segment's sparse time index, which tells where to start searching for a timestamp. It is kept in memory, and
+//! written next to a sealed segment in Kafka's format. Each 12-byte entry holds the largest timestamp so far, and the
+//! last offset of the batch with that timestamp, relative to the segment's base offset.
 //!
 //! Timestamps of batches may be in any order. The largest timestamp so far only grows, so the index can be searched.
 
-/// No batch up to this one has a later timestamp. The batch ends with offset `base + relative`, and is the first with
-/// this timestamp.
+/// A time index entry: the batch that ends with offset `base + relative` is the first with `timestamp`, and no earlier
+/// batch has a later timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeEntry {
-    /// In ms since 1970-01-01 UTC.
+    /// The largest record timestamp in the segment so far, in ms since 1970-01-01 UTC.
     pub timestamp: i64,
     /// The last offset of the batch, relative to the segment's base offset.
     pub relative: u32,
@@ -26,14 +26,13 @@ pub struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// Appends an entry, unless its timestamp is not larger than the last one.
+    /// Appends an entry if its timestamp is larger than the last entry's.
     pub(crate) fn push(&self, entry: TimeEntry) {
         if self.last().is_none_or(|last| last.timestamp < entry.timestamp) {
             self.entries.push(entry);
         }
     }
 
-    /// The last entry, if there is one.
     pub(crate) fn last(&self) -> Option<TimeEntry> {
         self.len().checked_sub(1).and_then(|last| self.entries.get(last)).copied()
     }
@@ -59,7 +58,7 @@ impl TimeIndex {
         self.entries.into_iter().collect()
     }
 
-    /// A copy of the entries at the front whose relative offset is below `end`.
+    /// Returns a copy of the index with only the entries below `end`, an offset relative to the segment's base offset.
     pub(crate) fn before(&self, end: u64) -> Self {
         let index = Self::default();
         self.entries
@@ -70,12 +69,10 @@ impl TimeIndex {
         index
     }
 
-    /// The number of entries.
     pub fn len(&self) -> usize {
         self.entries.count()
     }
 
-    /// Whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -91,13 +88,13 @@ impl TimeIndex {
         self.last_where(|entry| u64::from(entry.relative) < end)
     }
 
-    /// The last entry for which `holds` is true. It is true for all entries before that one, too.
+    /// Binary search for the last entry that satisfies `holds`, which must be true for a prefix of the entries.
     fn last_where(&self, holds: impl Fn(&TimeEntry) -> bool) -> Option<TimeEntry> {
         let mut low = 0;
         let mut high = self.entries.count();
         while low < high {
             let middle = low.midpoint(high);
-            // An entry that is being written counts as later. The search then only begins earlier.
+            // An entry that is still being written is treated as too late, which only makes the search start earlier.
             match self.entries.get(middle) {
                 Some(entry) if holds(entry) => low = middle + 1,
                 _ => high = middle,
@@ -106,7 +103,8 @@ impl TimeIndex {
         low.checked_sub(1).and_then(|last| self.entries.get(last)).copied()
     }
 
-    /// The bytes of the index file, with `closing` as the last entry if its timestamp is larger.
+    /// Encodes the `.timeindex` file. `closing`, the entry for the segment's largest timestamp, is appended if that
+    /// timestamp exceeds the last indexed one.
     pub(crate) fn to_bytes_closed_by(&self, closing: Option<TimeEntry>) -> Vec<u8> {
         let mut bytes = self.to_bytes();
         if let Some(entry) = closing.filter(|entry| self.last().is_none_or(|last| last.timestamp < entry.timestamp)) {

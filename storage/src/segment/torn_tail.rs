@@ -1,8 +1,8 @@
-//! Decides whether damage at a log's end is an incomplete write, which recovery cuts, or damage to synced data, which
-//! it refuses.
+//! Decides whether damage at the end of a log is an incomplete (torn) write, which recovery truncates, or damage to
+//! synced data, which makes recovery reject the log.
 //!
-//! A crash can only tear the writes since the last sync. A segment is synced before the next one exists, so they are at
-//! the end of the last segment, after the recovery point. With `durability=fsync` their size is bounded.
+//! A crash can tear only the writes since the last sync. Each segment is synced before the next is created, so those
+//! writes are at the end of the last segment, after the recovery point. With `durability=fsync`, their size is bounded.
 
 use bytes::BytesMut;
 use tidegate_types::{Offset, StoredBatch, limits};
@@ -11,20 +11,22 @@ use super::active::PREPARE_BYTES;
 use super::batch_scan::Damage;
 use crate::io::{File, read_exact_at};
 
-/// The largest number of unsynced bytes of a topic that syncs each write before the next: one request and one batch.
+/// The maximum number of unsynced bytes in a log that syncs each write before the next: the size of one request plus
+/// one batch. Longer damage at the end of such a log cannot be an incomplete write.
 pub(crate) const UNSYNCED_BYTES_MAX: u64 = limits::BODY_BYTES_DEFAULT as u64 + limits::COALESCE_BYTES_MAX as u64;
 
-/// The bounds of the writes that a crash may have torn.
+/// Limits on where and how large an incomplete write can be after a crash. Recovery treats damage outside them as
+/// corruption.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecoveryBounds {
     /// All records below this offset were synced.
     pub(crate) recovery_point: Offset,
-    /// The largest number of bytes since the last sync; `None` if there is no bound.
+    /// The maximum number of bytes that can have been unsynced at a crash; `None` if there is no limit.
     pub(crate) unsynced_bytes_max: Option<u64>,
 }
 
-/// The reason why damage is not an incomplete write; `None` if it is one. The last good batch ends at the byte
-/// `position`, and the next offset is `next_offset`.
+/// Explains why the damage cannot be an incomplete write, or returns `None` if it can. The last valid batch ends at
+/// byte `position`, and the next offset is `next_offset`.
 ///
 /// # Errors
 /// Only if the file cannot be read.
@@ -37,27 +39,26 @@ pub(crate) fn why_refused(
     trust: RecoveryBounds,
 ) -> std::io::Result<Option<String>> {
     if !is_last {
-        return Ok(Some("a later segment exists, so this one was synced and is no torn write".to_owned()));
+        return Ok(Some("a later segment exists, so this one was synced and this is not a torn write".to_owned()));
     }
     if next_offset < trust.recovery_point {
-        return Ok(Some(format!("offsets below {} were synced, so this is no torn write", trust.recovery_point)));
+        return Ok(Some(format!("offsets below {} were synced, so this is not a torn write", trust.recovery_point)));
     }
     if trust.unsynced_bytes_max.is_some_and(|most| damage.bytes > most) {
-        return Ok(Some(format!("{} bytes follow, more than one unsynced write has", damage.bytes)));
+        return Ok(Some(format!("{} bytes follow, too many for an incomplete write", damage.bytes)));
     }
     if trust.unsynced_bytes_max.is_some() && is_rot(file, position, damage, next_offset)? {
         return Ok(Some(
-            "good batches follow and nothing is missing before them, so this was synced and is no torn write"
-                .to_owned(),
+            "valid batches follow and no block is missing, so this data was synced and is not a torn write".to_owned(),
         ));
     }
     Ok(None)
 }
 
-/// Whether damage before good batches is damage to synced data, and not an incomplete write.
+/// Whether damage that is followed by valid batches is corruption of synced data rather than an incomplete write.
 ///
-/// No sync has covered anything after an incomplete batch. After a power cut, blocks that did not reach the disk read
-/// as zeros. So if there is no block of zeros before the good batch, all bytes were once on the disk.
+/// Nothing after an incomplete batch can have been synced, and after a power cut, blocks that did not reach the disk
+/// read as zeros. If no block of zeros precedes the next valid batch, all bytes were therefore once on disk.
 fn is_rot(file: &dyn File, position: u64, damage: &Damage, next_offset: Offset) -> std::io::Result<bool> {
     /// The smallest unit that a disk writes as a whole. Units begin at multiples of this size in the file.
     const BLOCK: usize = 512;
@@ -78,8 +79,8 @@ fn is_rot(file: &dyn File, position: u64, damage: &Damage, next_offset: Offset) 
     let block_rest = BLOCK - in_block;
     let whole_blocks = bytes.get(block_rest % BLOCK..good).unwrap_or_default().chunks_exact(BLOCK);
     let has_hole = whole_blocks.into_iter().any(|block| block.iter().all(|byte| *byte == 0));
-    // The first lost block may hold the end of good batches, so only its rest is zero. A batch there begins with its
-    // offset, which has fewer leading zeros than a lost block.
+    // The first lost block may start with the end of a valid batch, so that only its remainder is zero. A batch that
+    // was written there also starts with zeros, from its offset, but with fewer than a lost block has.
     let zeros_of_offset = next_offset.get().to_be_bytes().iter().take_while(|byte| **byte == 0).count();
     let has_short_hole =
         block_rest > zeros_of_offset && bytes.iter().take_while(|byte| **byte == 0).count() >= block_rest;

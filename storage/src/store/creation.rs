@@ -1,8 +1,8 @@
-//! Creates many logs together. The steps are those of a single log, but all logs share the sync after each step:
+//! Creates many logs at once. The steps are the same as for a single log, but all logs share one sync after each step:
 //!
-//! 1. the directory, and the small files under their temporary names;
-//! 2. the name of `partition.metadata`;
-//! 3. the first segment, and the name of the leader epochs.
+//! 1. Create the directory, and write the small files under temporary names.
+//! 2. Give `partition.metadata` its final name.
+//! 3. Create the first segment, and give `leader-epoch-checkpoint` its final name.
 //!
 //! After a crash or an error in any step, [`Store::open_log`] completes each log.
 
@@ -25,9 +25,8 @@ use crate::segment::ActiveSegment;
 /// A log to create.
 #[derive(Debug, Clone)]
 pub struct NewLog {
-    /// Its partition.
     pub id: TopicPartition,
-    /// The epoch in which this node leads the partition; `None` for a follower.
+    /// The leader epoch in which this node leads the partition; `None` for a follower.
     pub epoch: Option<LeaderEpoch>,
 }
 
@@ -46,11 +45,11 @@ impl NewLog {
 }
 
 impl Store {
-    /// Creates logs of one topic with three syncs of the whole file system, which also write the data of all other
-    /// files. Leaves out the logs of which the data directory has any trace; [`Store::open_log`] opens them.
+    /// Creates logs for one topic using three syncs of the whole file system, which also flush all other files. Skips
+    /// any log that the data directory already knows of; open those with [`Store::open_log`].
     ///
     /// # Errors
-    /// [`Error::Io`], also if the file system has no such sync.
+    /// [`Error::Io`], including when the file system cannot reliably be synced as a whole.
     pub fn create_logs(
         &self,
         topic: TopicId,
@@ -92,7 +91,8 @@ impl Store {
         Ok(logs.iter().zip(segments).map(open).collect())
     }
 
-    /// Whether a checkpoint or the journal knows of an earlier log.
+    /// Whether a checkpoint or the journal (write-ahead log) already has an entry for this partition, in which case the
+    /// log is not new.
     fn has_notes_of(&self, log: &NewLog, topic: TopicId) -> bool {
         let checkpoints = [&self.recovery_points, &self.high_watermarks, &self.log_starts, &self.first_dirty];
         checkpoints.iter().any(|checkpoint| checkpoint.find(&log.id).is_some())
@@ -106,7 +106,8 @@ impl Store {
         logs: &[NewLog],
         change: impl Fn(&NewLog, &Path) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
-        /// Other syncs, such as that of a vote, wait while the file system writes what has piled up.
+        /// The maximum number of logs that are created per sync of the file system. It is limited because other syncs,
+        /// such as for a Raft vote, wait until that sync is done.
         const LOGS_PER_SYNC: usize = 256;
 
         let mut results = Vec::with_capacity(logs.len());

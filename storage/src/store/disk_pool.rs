@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | small | the journal's thread | one sync of the journal for all appends that wait |
 //! | small, but with a roll, a new epoch or compression | a thread of the pool | the same |
-//! | large, or the journal takes no appends | a thread of the pool | a sync of its segment |
+//! | large, or the journal accepts no appends | a thread of the pool | a sync of its segment |
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,10 +16,11 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use crate::{Error, PartitionLog};
 
 type Job = Box<dyn FnOnce() + Send>;
-/// Takes a log back, with the result of its sync.
+/// A callback that returns ownership of a log to the caller after a disk thread has synced it, with the result of the
+/// sync.
 type Done = Box<dyn FnOnce(Box<PartitionLog>, Result<(), Error>) + Send>;
 
-/// A log for the journal's thread.
+/// A job for the thread that writes the journal (write-ahead log): a log whose appends must be made durable.
 struct JournalJob {
     log: Box<PartitionLog>,
     write: Box<dyn FnOnce(&mut PartitionLog) -> Done + Send>,
@@ -33,13 +34,14 @@ impl JournalJob {
 
 /// How [`DiskPool::write_and_sync`] runs a write and its sync.
 pub enum WriteMode {
-    /// The journal's thread runs the write, and the writes of other logs wait for it: see
-    /// [`PartitionLog::is_quick_append`].
+    /// The write runs directly on the thread that syncs the journal (write-ahead log). Other logs wait meanwhile, so
+    /// this is only for cheap writes: see [`PartitionLog::is_quick_append`].
     Quick,
     /// A thread of the pool runs the write.
     Plain,
-    /// As `Plain`, but the log may come back before its segment is synced, so that the next write runs during the sync.
-    /// The function is called after each such sync; [`PartitionLog::take_detached_syncs`] gets the result.
+    /// A pool thread runs the write, and may return the log to its owner before the segment is synced, so that the next
+    /// write overlaps the sync. The callback runs after each background sync, and [`PartitionLog::take_detached_syncs`]
+    /// collects the result.
     Overlapped(Box<dyn Fn() + Send>),
 }
 
@@ -49,12 +51,13 @@ impl std::fmt::Debug for WriteMode {
     }
 }
 
-/// Counts and paces the syncs of [`DiskPool::write_and_sync`]. `()` does neither.
+/// Measures and throttles the syncs of [`DiskPool::write_and_sync`]. The implementation for `()` does nothing.
 pub trait SyncObserver: Send + Sync {
-    /// Gets the duration of each sync.
+    /// Called with the duration of each sync.
     fn synced(&self, _time: Duration) {}
 
-    /// The shortest time from the start of the journal's last sync to the start of the next writes.
+    /// The minimum time between the start of one journal (write-ahead log) sync and the start of the next round of
+    /// writes.
     fn journal_interval(&self) -> Duration {
         Duration::ZERO
     }
@@ -62,7 +65,7 @@ pub trait SyncObserver: Send + Sync {
 
 impl SyncObserver for () {}
 
-/// The threads of one data directory. A partition has at most one job in the queues, which bounds their lengths.
+/// The I/O threads of one data directory. The job queues are bounded because each partition has at most one queued job.
 pub struct DiskPool {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -88,7 +91,8 @@ struct Queue<T> {
 
 struct State<T> {
     jobs: VecDeque<T>,
-    /// Threads that wait and were not woken up yet. Each wake-up is a system call, also without such a thread.
+    /// The number of waiting threads that have not been woken yet. It is tracked because a wake-up costs a system call
+    /// even if no thread is waiting.
     sleeping: usize,
     stopping: bool,
 }
@@ -98,7 +102,7 @@ impl<T> Queue<T> {
         Self { state: Mutex::new(State { jobs: VecDeque::new(), sleeping: 0, stopping: false }), wake: Condvar::new() }
     }
 
-    /// Returns the job if the queue's threads are told to end.
+    /// Queues a job, or returns it as the error if the pool is shutting down.
     fn push(&self, job: T) -> Result<(), T> {
         let mut state = self.state.lock();
         if state.stopping {
@@ -137,7 +141,8 @@ impl Shared {
         self.jobs.push(Box::new(job)).unwrap_or_else(|job| job());
     }
 
-    /// Syncs the log's own segment, unless all its records are durable.
+    /// Syncs the log's active segment if any records are not yet durable, and then returns the log to its owner through
+    /// `done`.
     fn sync_segment(&self, mut log: Box<PartitionLog>, done: Done) {
         let start = Instant::now();
         let is_durable = log.is_writable() && log.synced_end() == log.log_end();
@@ -145,7 +150,8 @@ impl Shared {
         done(log, synced);
     }
 
-    /// Returns the log, and then syncs its segment.
+    /// Returns the log to its owner through `done` first, and then syncs its segment, so that the next append can
+    /// overlap the sync.
     fn sync_detached(&self, mut log: Box<PartitionLog>, done: Done, notify: impl Fn()) {
         let sync = log.detach_sync();
         done(log, Ok(()));
@@ -161,7 +167,8 @@ impl Shared {
         let mut written = Vec::new();
         while self.journal_jobs.wait().map(|mut queue| std::mem::swap(&mut queue.jobs, &mut jobs)).is_some() {
             written.extend(jobs.drain(..).map(JournalJob::run));
-            // The first append of a request wakes this thread, and the others arrive during its write.
+            // A request's first append wakes this thread. Its other appends arrive during the write, so collect them
+            // too.
             std::mem::swap(&mut self.journal_jobs.state.lock().jobs, &mut jobs);
             written.extend(jobs.drain(..).map(JournalJob::run));
 
@@ -184,7 +191,7 @@ impl Shared {
 }
 
 impl DiskPool {
-    /// Starts `threads` threads, and the journal's.
+    /// Starts `threads` pool threads and one journal thread.
     ///
     /// # Errors
     /// If the system cannot start a thread.
@@ -244,7 +251,7 @@ impl DiskPool {
 }
 
 impl Drop for DiskPool {
-    /// Runs all queued jobs, then ends the threads. The panic of a thread was already logged.
+    /// Runs all queued jobs, then stops the threads. A thread's panic is ignored here because it was already logged.
     fn drop(&mut self) {
         self.shared.journal_jobs.stop();
         let _ = self.journal_thread.take().map(JoinHandle::join);

@@ -1,4 +1,4 @@
-//! The maintenance of the data directory's [journal](crate::journal).
+//! The `Store` methods that maintain the data directory's [journal](crate::journal).
 
 use std::path::Path;
 
@@ -7,35 +7,40 @@ use crate::Error;
 use crate::journal::{Journal, LogKey};
 
 impl Store {
-    /// The journal. It takes appends after [`Store::maintain_journal`].
+    /// The data directory's journal (write-ahead log). It accepts appends only after [`Store::maintain_journal`] has
+    /// been called.
     pub fn journal(&self) -> &Journal {
         &self.disk.journal
     }
 
-    /// Gives the directory a journal of at most `bytes` bytes, and frees the files whose logs are settled. With 0 it
-    /// removes the files of an empty journal. Call this at the start, and after the logs of [`Journal::due`] are
-    /// settled. Blocks while it creates a file.
+    /// Sets up a journal (write-ahead log) of at most `bytes` bytes, and frees the journal files that no log depends
+    /// on. If `bytes` is 0, removes the files of an empty journal. Call this at startup, and after syncing the logs
+    /// that [`Journal::due`] returns. Blocks while it creates a file.
     ///
     /// # Errors
-    /// [`Error::Io`], also if the disk has no room for a file. Logs sync their own segments until a later call
+    /// [`Error::Io`], including when the disk has no space for a file. Logs sync their own segments until a later call
     /// succeeds.
     pub fn maintain_journal(&self, bytes: u64) -> Result<(), Error> {
         self.disk.journal.maintain(bytes, |file_bytes| self.disk.free_space.check_spare(file_bytes))
     }
 
-    /// Gives up the records in the journal of logs for which `is_known` returns false. Call this at the start, before
-    /// any log is opened.
+    /// Discards the journal's records for all logs for which `is_known` returns false. Call this at startup, before any
+    /// log is opened.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn retain_in_journal(&self, is_known: impl Fn(LogKey) -> bool) -> Result<(), Error> {
         for log in self.disk.journal.due().into_iter().filter(|log| !is_known(*log)) {
-            tracing::warn!(topic_id = %log.topic, partition = %log.partition, "the journal gives up the records of an unknown partition");
+            tracing::warn!(
+                topic_id = %log.topic, partition = %log.partition,
+                "discarding the journal's records of an unknown partition"
+            );
         }
         self.disk.journal.void(|log, _| !is_known(log))
     }
 
-    /// Makes sure that a log has its records from the journal, and that a new log gets none of an earlier one.
+    /// Prepares a log for opening. An existing log gets its records from the journal (write-ahead log). For a new log,
+    /// any records that an earlier log of the partition left in the journal are discarded.
     pub(super) fn settle_before_opening(&self, key: LogKey, directory: &Path) -> Result<(), Error> {
         if self.disk.journal.is_unsettled(key) {
             self.disk.journal.replay_log(key, directory)

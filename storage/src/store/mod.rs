@@ -1,9 +1,9 @@
-//! The data directory of a node, and the directories of its partitions.
+//! Manages a node's data directory, and opens and creates the partition logs in it. The layout is:
 //!
 //! ```text
 //! <data>/.lock                              locked while a node runs
 //!        meta.properties                    format version; node, directory and cluster ids
-//!        .kafka_cleanshutdown, boot-id      how the last node stopped
+//!        .kafka_cleanshutdown, boot-id      how the previous run ended
 //!        recovery-point-offset-checkpoint   the synced end of each log
 //!        replication-offset-checkpoint      the high watermark of each partition
 //!        log-start-offset-checkpoint        the log start of each log
@@ -13,8 +13,8 @@
 //!        <topic>-<partition>/               as in Kafka: .log, .index, .timeindex, partition.metadata; also
 //!                                           segment-checkpoint, and sync-failed after a failed sync
 //!        <topic>-<partition>.<hex>-delete/  of a deleted topic; will be removed
-//!        <topic>-<partition>.<hex>-damaged/ of a damaged replica, until it is copied anew
-//!        <topic>-<partition>.repair-<time>/ originals of a repair
+//!        <topic>-<partition>.<hex>-damaged/ of a damaged replica, until it is re-replicated
+//!        <topic>-<partition>.repair-<time>/ original files saved by a repair
 //!        <topic>-<partition>.<hex>-stray/   of another topic with the same name; the operator decides
 //! ```
 
@@ -88,7 +88,7 @@ impl Store {
             }
             Some(found) => found,
             None => {
-                // The journal comes first, because a directory with an identity and without a journal counts as
+                // Create the journal first, because a directory with `meta.properties` but no journal counts as
                 // damaged.
                 Journal::create(io.as_ref(), root)?;
                 let identity = DirectoryIdentity { node_id, directory_id: new_directory_id, cluster_id: None };
@@ -96,7 +96,7 @@ impl Store {
                 identity
             }
         };
-        // The directory must survive a crash, also if an earlier process has created it and was killed before its sync.
+        // The directory must survive a crash, even if an earlier process has created it and was killed before its sync.
         io.sync_dir(root).map_err(Error::io("sync directory", root))?;
         if let Some(parent) = root.parent() {
             let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
@@ -129,8 +129,8 @@ impl Store {
         })
     }
 
-    /// Reserves `bytes` bytes of the disk, or a sixteenth of the disk if that is less, for everything but records.
-    /// Freeing space needs some space.
+    /// Reserves `bytes` bytes, or a sixteenth of the disk if that is less, that records may not use. The reserve is
+    /// needed because operations that free space must first write a little.
     #[must_use]
     pub fn keeping_free(mut self, bytes: u64) -> Self {
         self.disk.free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&self.io), &self.root, bytes));
@@ -149,7 +149,7 @@ impl Store {
         self.disk.free_space.check()
     }
 
-    /// Why records are refused because the disk is full; `None` if they are not. From the last write or
+    /// Returns an explanation if records are being rejected because the disk is full, as of the last write or
     /// [`Store::check_room`].
     pub fn why_full(&self) -> Option<String> {
         self.disk.free_space.why_full()
@@ -206,29 +206,33 @@ impl Store {
         let known = read_small(self.io.as_ref(), &identity_path).map_err(Error::io("read", &identity_path))?;
         match known.map(|bytes| parse_topic_id(&bytes)) {
             Some(Some(found)) if found == topic => {
-                // An interrupted creation may have left the file's name unsynced. It must be durable before a segment.
+                // An interrupted creation may not have synced this file's name, which must be durable before any
+                // segment.
                 if !self.holds_segments(&directory)? {
                     self.io.sync_dir(&directory).map_err(Error::io("sync directory", &directory))?;
                 }
             }
             Some(Some(found)) => {
-                // The high watermark stays. If the other topic was not deleted, the file is damaged, and its records
-                // count as lost.
+                // Keep the high watermark. If it was not removed by a topic deletion, then `partition.metadata` is
+                // damaged, and the log's records must be reported as lost.
                 self.retain_log_notes(|other| other != tp)?;
                 // The directory is kept: damage in this small file must not delete a log.
                 let aside = self.set_aside(&directory, "stray")?;
-                tracing::error!(directory = %aside.display(), topic_id = %found, "it says that it is another topic's; it was moved out of the way");
+                tracing::error!(
+                    directory = %aside.display(), topic_id = %found,
+                    "the partition directory has another topic's id, so it was moved aside"
+                );
                 self.make_log_directory(&directory, topic)?;
             }
             Some(None) => {
                 return Err(Error::Corrupt {
                     path: identity_path,
                     position: 0,
-                    reason: "not a partition's metadata".to_owned(),
+                    reason: "no valid topic id found".to_owned(),
                 });
             }
             None if self.holds_segments(&directory)? => {
-                let reason = "the partition's metadata is missing beside its segments".to_owned();
+                let reason = "the file is missing, although the partition has segments".to_owned();
                 return Err(Error::Corrupt { path: identity_path, position: 0, reason });
             }
             None => self.make_log_directory(&directory, topic)?,
@@ -258,7 +262,9 @@ impl Store {
         }
     }
 
-    /// Saves with one write that these logs exist. Otherwise each new log does that before its first append.
+    /// Adds new logs to the high watermark checkpoint, so that recovery can tell a log that lost its files from one
+    /// that never existed. This takes one write for all `logs`; without it, each log writes the checkpoint before its
+    /// first append.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -266,15 +272,16 @@ impl Store {
         self.high_watermarks.raise(logs, Offset::ZERO)
     }
 
-    /// Counts one record as lost if a known log has no segments. It may have taken records since its high watermark was
-    /// saved.
+    /// Makes recovery report data loss for a log whose segment files are gone. Recovery reports a loss only if the log
+    /// ends below its saved high watermark, so a saved 0 is raised to 1. The 0 does not prove that the log was empty,
+    /// because records may have arrived after it was saved.
     fn note_lost_segments(&self, tp: &TopicPartition, topic: TopicId, directory: &Path) -> Result<(), Error> {
         let is_foreign = || self.topic_of(tp).is_some_and(|found| found != topic);
         if self.high_watermarks.find(tp) != Some(Offset::ZERO) || (self.holds_segments(directory)? && !is_foreign()) {
             return Ok(());
         }
 
-        tracing::error!(partition = %tp, "the segments of the log are gone; the number of its records is not known");
+        tracing::error!(partition = %tp, "the log's segments are missing; the number of lost records is unknown");
         self.high_watermarks.raise(std::slice::from_ref(tp), Offset::ZERO.checked_add(1).unwrap_or(Offset::MAX))
     }
 
@@ -293,7 +300,7 @@ impl Store {
         self.io.sync_dir(&directory).map_err(Error::io("sync directory", &directory))
     }
 
-    /// The names of all partitions' directories, also of partitions that the metadata does not have.
+    /// The names of all partition directories, including those of partitions that are not in the metadata.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -308,8 +315,7 @@ impl Store {
             .collect())
     }
 
-    /// The topic that the directory of a partition belongs to; `None` if there is no such directory, or if it does not
-    /// say.
+    /// The topic id stored in a partition's directory; `None` if the directory is missing or the id cannot be read.
     pub fn topic_of(&self, tp: &TopicPartition) -> Option<TopicId> {
         partition_ids(self.io.as_ref(), &self.root.join(tp.to_string())).map(|(topic, _)| topic)
     }
@@ -319,9 +325,10 @@ impl Store {
         self.io.boot_id()
     }
 
-    /// Saves the recovery points of logs. The next start refuses damage below them, and logs that end before them.
+    /// Saves the logs' recovery points. The next startup rejects a log that is damaged below its recovery point or ends
+    /// before it.
     ///
-    /// Other partitions keep their recovery points, also those that could not be opened.
+    /// All other partitions keep their recovery points, including partitions that could not be opened.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -334,13 +341,14 @@ impl Store {
         self.disk.recovered.load(Ordering::Relaxed)
     }
 
-    /// How the previous node stopped.
+    /// How the node's previous run ended.
     pub fn last_stop(&self) -> PreviousShutdown {
         self.last_stop
     }
 
-    /// Empties the journal and saves that all logs are closed, unless a log still needs the journal. This must be the
-    /// last call.
+    /// Empties the journal (write-ahead log) and writes the clean shutdown marker. If some records are still durable
+    /// only in the journal, does neither, so that the next startup replays them. This must be the last call on the
+    /// store.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -352,7 +360,7 @@ impl Store {
         }
     }
 
-    /// Saves the high watermarks. A start compares them with the logs, and reports lost records.
+    /// Saves the high watermarks. Recovery compares them with the logs, and reports lost records.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -360,8 +368,8 @@ impl Store {
         self.high_watermarks.set(self.log_ends.bounded(readable, LogEnds::written))
     }
 
-    /// Removes the saved offsets of partitions, before their files are removed. A new topic with the same name then
-    /// starts empty.
+    /// Removes the partitions' entries in the data directory's checkpoint files, before their files are removed. A new
+    /// topic with the same name then starts empty.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -369,7 +377,7 @@ impl Store {
         self.retain_notes(|tp| !gone.contains(tp))
     }
 
-    /// Removes the saved offsets and the groups in the journal of all partitions for which `is_known` returns false.
+    /// Removes the checkpoint entries and journal records of all partitions for which `is_known` returns false.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -378,7 +386,8 @@ impl Store {
         self.high_watermarks.retain(is_known)
     }
 
-    /// As [`Store::retain_notes`], but keeps the high watermarks.
+    /// Removes the checkpoint entries and journal (write-ahead log) records of the partitions for which `is_known`
+    /// returns false. Unlike [`Store::retain_notes`], keeps their high watermarks.
     fn retain_log_notes(&self, is_known: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
         self.disk.journal.void(|_, directory| directory.and_then(partition_of).is_some_and(|tp| !is_known(&tp)))?;
         self.log_ends.retain(&is_known);

@@ -1,4 +1,4 @@
-//! Takes the directories of partitions out of use: it renames them first, and removes them afterwards.
+//! Removes partition directories. Each is first renamed, which takes it out of use, and deleted afterwards.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::files::segment_files::{DELETED_DIRECTORY, remove_set_aside};
 use crate::io::Io;
 use crate::journal::LogKey;
 
-/// The suffix of a damaged replica that is being copied anew.
+/// The directory suffix of a damaged replica that is being re-replicated.
 const DAMAGED: &str = "damaged";
 
 /// The files of a log that is no longer used.
@@ -45,8 +45,8 @@ impl Store {
         retired.map_or(Ok(()), RetiredLog::remove)
     }
 
-    /// Only renames the directories of partitions, with one sync. The next start removes them, unless the caller has.
-    /// A directory that cannot be renamed stays.
+    /// Renames the partitions' directories for deletion, with one sync. If the caller does not remove them, the next
+    /// startup does. A directory that cannot be renamed is left in place.
     ///
     /// # Errors
     /// [`Error::Io`] if the sync fails.
@@ -56,7 +56,10 @@ impl Store {
             match self.retire_log(partition) {
                 Ok(log) => retired.extend(log),
                 Err(error) => {
-                    tracing::warn!(%partition, %error, "its files were not removed; the next start removes or reports them");
+                    tracing::warn!(
+                        %partition, %error,
+                        "could not remove the partition's files; the next startup removes or reports them"
+                    );
                 }
             }
         }
@@ -65,7 +68,8 @@ impl Store {
         Ok(retired)
     }
 
-    /// `None` if the directory does not exist. The caller syncs the new name.
+    /// Renames a partition's directory for deletion, or returns `None` if it does not exist. The caller must sync the
+    /// rename.
     fn retire_log(&self, tp: &TopicPartition) -> Result<Option<RetiredLog>, Error> {
         match self.rename_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY) {
             Ok(path) => Ok(Some(RetiredLog { io: Arc::clone(&self.io), path })),
@@ -73,18 +77,19 @@ impl Store {
         }
     }
 
-    /// Forgets a closed log and renames its directory, so that [`Store::open_log`] begins an empty one.
+    /// Discards a damaged, closed replica so that it can be re-replicated. Drops its saved state and renames its
+    /// directory, so that [`Store::open_log`] creates an empty log.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn set_aside_damaged(&self, tp: &TopicPartition, topic: TopicId) -> Result<(), Error> {
-        // The journal does not know the name of a log whose directory is lost.
+        // Match by topic id, because the journal does not know the name of a log whose directory is lost.
         self.disk.journal.void(|log, _| log == LogKey { topic, partition: tp.partition })?;
         self.forget(std::slice::from_ref(tp))?;
         unless_missing(self.set_aside(&self.root.join(tp.to_string()), DAMAGED).map(|_| ()))
     }
 
-    /// Removes all that [`Store::set_aside_damaged`] has kept.
+    /// Removes all directories that [`Store::set_aside_damaged`] has renamed.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -105,7 +110,7 @@ impl Store {
 
     fn rename_aside(&self, directory: &Path, suffix: &str) -> Result<PathBuf, Error> {
         let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        // A long topic name is shortened so that the name fits.
+        // Shorten a long topic name to fit the file name limit.
         let suffix = format!(".{}-{suffix}", Uuid::new_v4().simple());
         let aside = self.root.join(format!("{}{suffix}", &name[..name.len().min(255 - suffix.len())]));
         self.io.rename(directory, &aside).map_err(Error::io("rename", directory))?;

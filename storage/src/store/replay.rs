@@ -1,4 +1,4 @@
-//! The replay of the data directory's [journal](crate::journal) at a start.
+//! Replays the data directory's [journal](crate::journal) at startup.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 use crate::journal::Journal;
 
-/// Opens and replays the journal, before the marker of a clean shutdown is removed.
+/// Opens and replays the journal (write-ahead log), before the clean shutdown marker is removed.
 pub(super) fn recover(
     io: &Arc<dyn Io>,
     root: &Path,
@@ -18,12 +18,12 @@ pub(super) fn recover(
     recovery_points: &OffsetCheckpoint,
 ) -> Result<Journal, Error> {
     if shutdown_marker::is_clean(io.as_ref(), root) {
-        // The journal is empty, so a copy of the directory may leave it out.
+        // After a clean shutdown the journal is empty, so a copy of the directory is allowed to omit it.
         Journal::create(io.as_ref(), root)?;
     }
     let journal = Journal::open(Arc::clone(io), root, Arc::clone(suspects))?;
     let mut ends = journal.replay_all(root)?;
-    // Recovery then refuses damage before the replayed records, instead of cutting it as an incomplete write.
+    // Raise the recovery points, so that damage before the replayed records is not truncated as an incomplete write.
     ends.retain(|tp, end| *end > recovery_points.get(tp));
     if !ends.is_empty()
         && let Err(error) = recovery_points.set(ends)

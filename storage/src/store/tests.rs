@@ -21,7 +21,7 @@ fn a_second_node_on_the_same_directory_is_refused() {
     assert_eq!(open().unwrap().identity().directory_id, id, "an identity is drawn once");
 }
 
-/// A directory of another node, version or cluster is refused and not changed.
+/// A directory of another node, version or cluster is rejected and not changed.
 #[test]
 fn a_foreign_directory_is_refused() {
     let io: Arc<dyn Io> = Arc::new(Faulty::new());

@@ -1,4 +1,5 @@
-//! The aborted transactions of a log, and Kafka's `.txnindex`, which lists those whose marker is in one segment.
+//! Tracks a log's aborted transactions, and encodes them in Kafka's `.txnindex` format. Each segment's index lists the
+//! transactions whose abort marker is in that segment.
 //!
 //! ```text
 //! entry: i16 version = 0 │ i64 producer id │ i64 first offset │ i64 marker's offset │ i64 last stable offset after it
@@ -12,17 +13,16 @@ use tidegate_types::{BatchHeader, Offset};
 
 /// The suffix of the index's name.
 pub(crate) const INDEX_SUFFIX: &str = "txnindex";
-/// The most entries of a block.
+/// The maximum number of aborted transactions in a `Block`, the unit that a search by offset can skip.
 const BLOCK_ENTRIES: usize = 1024;
 
-/// The transactional batches of a producer between two offsets are aborted.
+/// An aborted transaction. It covers the producer's transactional batches from `first_offset` to `marker_offset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The producer id.
     pub producer_id: i64,
-    /// The offset of its first record, which may be deleted.
+    /// The offset of the transaction's first record, which may since have been deleted.
     pub first_offset: Offset,
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub marker_offset: Offset,
     /// The last stable offset after the marker.
     pub last_stable: Offset,
@@ -57,12 +57,13 @@ impl AbortedTransaction {
     }
 }
 
-/// Aborted transactions in the order of their markers. A clone is cheap, and keeps its entries.
+/// Aborted transactions in the order of their markers. A clone is a cheap snapshot that later changes do not affect.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AbortedList(Arc<Vec<Block>>);
 
-/// Neighbouring entries. A search skips a block by its offsets. The entries' last stable offsets would not do: one long
-/// transaction holds all of them back.
+/// Up to 1,024 consecutive aborted transactions with their combined offset range, so that a search for other offsets
+/// can skip them all. A search by each entry's last stable offset would skip less, because that offset does not advance
+/// while one long transaction is open.
 #[derive(Debug, Clone)]
 struct Block {
     lowest_first: Offset,
@@ -71,7 +72,7 @@ struct Block {
 }
 
 impl Block {
-    /// The number of entries whose marker is below `offset`.
+    /// The number of aborted transactions whose abort marker is below `offset`.
     fn count_below(&self, offset: Offset) -> usize {
         self.entries.partition_point(|entry| entry.marker_offset < offset)
     }
@@ -90,7 +91,7 @@ impl AbortedList {
         }
     }
 
-    /// Removes the entries whose marker is below `end`.
+    /// Removes the aborted transactions whose abort marker is below `end`.
     pub(crate) fn remove_below(&mut self, end: Offset) {
         let blocks = Arc::make_mut(&mut self.0);
         blocks.retain(|block| block.last_marker >= end);
@@ -103,7 +104,7 @@ impl AbortedList {
         self.0[self.0.partition_point(|block| block.last_marker < start)..].iter()
     }
 
-    /// The entries whose marker is in `offsets`.
+    /// The aborted transactions whose abort marker is in `offsets`.
     pub(crate) fn ended_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = &AbortedTransaction> {
         let Range { start, end } = offsets;
         self.blocks_from(start)
@@ -112,7 +113,7 @@ impl AbortedList {
             .flatten()
     }
 
-    /// The entries that may have a batch in `offsets`.
+    /// The aborted transactions that may have a batch in `offsets`.
     pub(crate) fn overlapping(&self, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
         self.blocks_from(offsets.start)
             .filter(|block| !offsets.is_empty() && block.lowest_first < offsets.end)
@@ -122,7 +123,7 @@ impl AbortedList {
             .collect()
     }
 
-    /// The aborted batches in `offsets`.
+    /// Returns a filter that recognises the batches of aborted transactions in `offsets`.
     pub(crate) fn batches_in(&self, offsets: Range<Offset>) -> AbortedBatches {
         let mut entries = self.overlapping(offsets);
         entries.sort_unstable_by_key(|entry| (entry.producer_id, entry.marker_offset));
@@ -139,7 +140,7 @@ impl AbortedBatches {
         self.0.is_empty()
     }
 
-    /// Whether the batch has records of an aborted transaction. A marker has none.
+    /// Whether the batch has records of an aborted transaction. False for commit and abort markers.
     pub(crate) fn contains(&self, header: &BatchHeader) -> bool {
         if !header.is_transactional() || header.is_control() {
             return false;
@@ -150,7 +151,7 @@ impl AbortedBatches {
         self.0.get(next).is_some_and(|entry| entry.producer_id == id && entry.first_offset <= offset)
     }
 
-    /// Whether readers of committed records get no record of the batch.
+    /// Whether the batch has no records that are visible to read-committed readers.
     pub(crate) fn hides(&self, header: &BatchHeader) -> bool {
         header.is_control() || self.contains(header)
     }

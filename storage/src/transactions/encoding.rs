@@ -1,4 +1,5 @@
-//! The transactions in the `.idempotency` file. A list begins with its `u64` length, and an offset is a `u64`.
+//! Encodes the transaction state in the `.idempotency` file. Each list starts with its `u64` length, and each offset is
+//! a `u64`.
 //!
 //! ```text
 //! end │ records end │ busy from │ list of open │ list of changes │ list of indexes
@@ -18,7 +19,7 @@ impl Transactions {
         50 * self.open.len() + 24 * self.changes.len() + 20 * self.indexes.len()
     }
 
-    /// Appends all but the aborted transactions, which are in the indexes.
+    /// Appends the state to `out`, except for the aborted transactions, which are stored in the `.txnindex` files.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_offsets(out, &[self.end, self.records_end, self.busy_from]);
 
@@ -46,7 +47,7 @@ impl Transactions {
         }
     }
 
-    /// Takes the state from the front of `rest`; `None` if it is malformed.
+    /// Decodes the transaction state at the start of `rest`, and advances `rest` past it; `None` if it is malformed.
     pub(crate) fn decode(rest: &mut &[u8]) -> Option<Self> {
         let mut state =
             Self { end: offset(rest)?, records_end: offset(rest)?, busy_from: offset(rest)?, ..Self::default() };

@@ -1,4 +1,5 @@
-//! The transactions of one log. All of this follows from the log's batches, and nothing here does I/O.
+//! Tracks one log's open and aborted transactions and its last stable offset. The state is derived entirely from the
+//! log's batches, and this module does no I/O. A *plain* record is one that is not part of a transaction.
 //!
 //! ```text
 //!   plain │ A │ B │ abort A │ plain │ commit B │ C │ plain │ commit C
@@ -6,8 +7,9 @@
 //!                          records end    last stable    high watermark
 //! ```
 //!
-//! The stable ends for a high watermark depend only on the batches below it. The writer is ahead of the high watermark,
-//! so it keeps each change of these ends until the saved high watermark has passed it.
+//! The *stable ends* are the last stable offset and the end of the visible records below it. They depend only on the
+//! batches below the high watermark. The writer runs ahead of the high watermark, so it remembers each change of the
+//! stable ends until the checkpointed high watermark has passed that change.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Range;
@@ -22,39 +24,41 @@ mod encoding;
 pub use aborted::AbortedTransaction;
 pub(crate) use aborted::{AbortedBatches, AbortedList, INDEX_SUFFIX};
 
-/// The most changes that are kept. Beyond it, the oldest marker counts as acknowledged. Its outcome is final, because
-/// the coordinator saves the decision first.
+/// The maximum number of queued changes to the last stable offset. A commit or abort marker normally affects readers
+/// only once the high watermark has passed it. If the queue is full, the oldest marker takes effect early, which is
+/// safe because the coordinator saves a transaction's outcome before any marker is written.
 const CHANGES_MAX: usize = 1 << 18;
 
-/// A transaction that has batches in a log, and no marker.
+/// A transaction that has batches in a log, but no commit or abort marker yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// The producer of its last batch.
+    /// The producer id and epoch of the transaction's last batch.
     pub producer: ProducerEpoch,
-    /// The offset of its first record.
+    /// The offset of the transaction's first record.
     pub first_offset: Offset,
-    /// The offset after its last record.
+    /// The offset after the transaction's last record.
     pub records_end: Offset,
-    /// The largest timestamp of its last batch.
+    /// The largest timestamp in the transaction's last batch.
     pub max_timestamp: Timestamp,
 }
 
 /// Where a log ends for readers of committed records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StableEnds {
-    /// The first offset of the oldest transaction without a marker below the high watermark; without such a
-    /// transaction, the high watermark.
+    /// The last stable offset: the first offset of the oldest transaction whose commit or abort marker is not yet below
+    /// the high watermark, or the high watermark if there is no such transaction.
     pub last_stable: Offset,
-    /// The offset after the last plain or committed record below `last_stable`. Deleted offsets may count as records.
+    /// The offset after the last non-transactional or committed record below `last_stable`. Deleted offsets may count
+    /// as records.
     pub records_end: Offset,
 }
 
 impl StableEnds {
-    /// Both ends follow the high watermark.
+    /// The value that imposes no limit on read-committed readers, so that they can read up to the high watermark.
     const UNLIMITED: Self = Self { last_stable: Offset::MAX, records_end: Offset::MAX };
 }
 
-/// The limits of the stable ends for high watermarks from `from` on.
+/// A change in how far read-committed readers can read. It takes effect once the high watermark reaches `from`.
 #[derive(Debug, Clone, Copy)]
 struct Change {
     from: Offset,
@@ -64,51 +68,57 @@ struct Change {
 #[derive(Debug, Clone)]
 struct Open {
     transaction: OpenTransaction,
-    /// The end of the plain and committed records before it. Records before an older open transaction may count only
-    /// for that one.
+    /// The offset after the last non-transactional or committed record that precedes this transaction. Read-committed
+    /// readers see records up to here while this is the oldest open transaction. Until then the value may be too low;
+    /// it is updated as older transactions end.
     records_before: Offset,
-    /// The ends of its earlier batches after which another transaction has begun.
+    /// This transaction's end offsets at the points where other transactions started. For example, if it writes offsets
+    /// 0 to 4, transaction B starts at 5, and it then writes offset 6, the list holds 5. If it commits while B is still
+    /// open, read-committed readers see its records below offset 5.
     earlier_ends: Vec<Offset>,
 }
 
-/// Describes the first entries of a `.txnindex`, which has no checksum of its own.
+/// The length and CRC of the leading entries of a `.txnindex`, which has no checksum of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TxnIndexChecksum {
     pub(crate) bytes: u64,
     pub(crate) crc: u32,
 }
 
-/// Only the log's writer changes the transactions. Nobody holds the lock during I/O.
+/// The transaction state, shared with readers. Only the log's writer changes it, and the lock is never held during I/O.
 pub(crate) type SharedTransactions = Arc<RwLock<Transactions>>;
 
-/// The state after the batches below `end`.
+/// A log's transaction state after all batches below `end`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Transactions {
     end: Offset,
-    /// The offset after the last plain or committed record.
+    /// The offset after the last non-transactional or committed record.
     records_end: Offset,
-    /// By first offset.
+    /// The open transactions, keyed by first offset.
     open: BTreeMap<Offset, Open>,
-    /// The keys of `open`, by producer id.
+    /// The first offset of each producer's open transaction, by producer id, for lookups in `open`.
     first_offsets: HashMap<i64, Offset>,
-    /// Since this offset, there has always been an open transaction.
+    /// The offset since which at least one transaction has been open without interruption.
     busy_from: Offset,
-    /// Empty until the first transaction.
+    /// The recent changes in how far read-committed readers can read, oldest first. Empty until the log's first
+    /// transaction.
     changes: VecDeque<Change>,
     pub(crate) aborted: AbortedList,
-    /// The indexes that hold `aborted`, by the base offsets of their segments.
+    /// The checksums of the `.txnindex` files that hold `aborted`, keyed by segment base offset.
     pub(crate) indexes: BTreeMap<Offset, TxnIndexChecksum>,
-    /// How often the state was replaced. Offsets may have got other batches then.
+    /// How many times the transaction state has been replaced, as after a truncation. Readers retry if this changes
+    /// during a read, because the same offsets may now hold different batches.
     pub(crate) generation: u64,
 }
 
 impl Transactions {
-    /// The state after plain records up to `end`.
+    /// The state of a log that has only non-transactional records, up to `end`.
     pub(crate) fn starting_at(end: Offset) -> Self {
         Self { end, records_end: end, ..Self::default() }
     }
 
-    /// The state of a log without transactions whose last offsets have no records.
+    /// Creates the state of a log that has no transactions and ends with the offset range `empty`, which holds no
+    /// records.
     pub(crate) fn ending_with(empty: Range<Offset>) -> Self {
         Self { end: empty.end, records_end: empty.start, ..Self::default() }
     }
@@ -135,17 +145,19 @@ impl Transactions {
         self.open.get(self.first_offsets.get(&producer_id)?).map(|open| open.transaction)
     }
 
-    /// The outcomes of all batches below this offset are known.
+    /// The offset below which every transaction is known to be committed or aborted.
     pub(crate) fn decided_end(&self) -> Offset {
         self.open.keys().next().copied().unwrap_or(self.end)
     }
 
-    /// The last offset at which no transaction was open; `None` if none is open now.
+    /// The offset since which at least one transaction has been open without interruption; `None` if none is open now.
     pub(crate) fn busy_from(&self) -> Option<Offset> {
         (!self.open.is_empty()).then_some(self.busy_from)
     }
 
-    /// Markers below the offset of [`Transactions::acknowledge`] count for any high watermark.
+    /// Returns the last stable offset at `high_watermark`, and the end of the visible records below it. If
+    /// [`Transactions::acknowledge`] was given a later high watermark, transactions whose markers lie below that one
+    /// count as finished too.
     pub(crate) fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let later = self.changes.partition_point(|change| change.from <= high_watermark);
         let limits = self.changes.get(later.saturating_sub(1)).map_or(self.idle_limits(), |change| change.limits);
@@ -155,13 +167,16 @@ impl Transactions {
         }
     }
 
-    /// The limits while no transaction is open.
+    /// Returns the limits for read-committed readers while no transaction is open. The last stable offset is then
+    /// unrestricted. The end of the visible records is restricted only if the log ends with offsets that hold no
+    /// visible record, such as transaction markers.
     fn idle_limits(&self) -> StableEnds {
         let records_end = if self.records_end < self.end { self.records_end } else { Offset::MAX };
         StableEnds { records_end, ..StableEnds::UNLIMITED }
     }
 
-    /// Forgets what only lower high watermarks need.
+    /// Drops the history of the last stable offset that is no longer needed once the high watermark has reached
+    /// `high_watermark`.
     pub(crate) fn acknowledge(&mut self, high_watermark: Offset) {
         while self.changes.get(1).is_some_and(|next| next.from <= high_watermark) {
             self.changes.pop_front();
@@ -171,12 +186,12 @@ impl Transactions {
         }
     }
 
-    /// Notes the next batch. `outcome` is what it says if it is a marker.
+    /// Updates the state for the next batch. For a transaction marker, `outcome` says whether it commits or aborts.
     pub(crate) fn note(&mut self, header: &BatchHeader, outcome: Option<Outcome>) {
         let first = header.first_offset();
         let end = end_of(header);
         if first > self.end {
-            // A follower fills this gap with an empty batch, and must get the same ends.
+            // Treat the gap as an empty batch, because a follower fills it with one and must reach the same state.
             self.note_plain(self.end..first);
         }
         if !header.is_transactional() {
@@ -249,7 +264,7 @@ impl Transactions {
         }
     }
 
-    /// Notes that a plain or committed batch ends at `end`.
+    /// Records that a non-transactional or committed batch ends at `end`.
     fn count_records(&mut self, end: Offset) {
         self.records_end = self.records_end.max(end);
         if let Some((_, next)) = self.open.range_mut(end..).next() {
@@ -267,12 +282,13 @@ impl Transactions {
     }
 }
 
-/// The offset after a batch whose header may be damaged.
+/// The offset after a batch. Saturates instead of overflowing, because the header may be damaged.
 pub(crate) fn end_of(header: &BatchHeader) -> Offset {
     header.last_offset().checked_add(1).unwrap_or(Offset::MAX)
 }
 
-/// The offsets from `next` to the end of a batch whose batches compaction may have removed.
+/// The offsets in which compaction may have removed batches: from `next` to the start of this batch, or to its end if
+/// the batch is empty.
 pub(crate) fn missing_offsets(next: Offset, header: &BatchHeader) -> Range<Offset> {
     next..if header.record_count == 0 { end_of(header) } else { header.first_offset() }
 }

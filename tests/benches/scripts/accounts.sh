@@ -21,7 +21,7 @@ class Node:
         self.port, self.process, self.authorization = port, None, None
 
     def start(self):
-        """Starts the node anew, and returns the seconds until it is ready."""
+        """Restarts the node, and returns the seconds until it is ready."""
         self.stop()
         begun = time.monotonic()
         self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

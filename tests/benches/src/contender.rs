@@ -1,4 +1,4 @@
-//! The programs that are measured: the node, its limits, and other servers.
+//! The programs that a benchmark measures: the node, the baselines (HTTP alone, disk alone), and other servers.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub(crate) struct Cell {
     pub(crate) megabytes_per_second: f64,
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
-    /// The share of one core that the server process used; `None` without a server.
+    /// The fraction of one core that the server process used; `None` without a server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_cpu: Option<f64>,
 }

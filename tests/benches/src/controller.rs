@@ -1,5 +1,5 @@
-//! `make bench WHAT=controller`: the metadata of clusters that do not fit on one machine. Only the controller's state
-//! machine runs. A time includes the encoding of the changed records, and neither Raft nor a disk.
+//! `make bench WHAT=controller`: measures metadata operations for clusters that are too large to run on one machine.
+//! Only the controller's state machine runs. Timings include encoding the changed records, but not Raft or disk I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;

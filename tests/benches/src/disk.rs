@@ -1,4 +1,4 @@
-//! A loop of append and `fdatasync`: the limit for everything that is synced before it is acknowledged.
+//! The disk baseline: a loop of append and `fdatasync`, which is the upper bound for the throughput of synced writes.
 
 use std::fs::File;
 use std::io::Write;

@@ -213,10 +213,10 @@ async fn request(
     body: &str,
 ) -> anyhow::Result<String> {
     send(connection, host, method, path, body).await?;
-    let mut answer = Vec::new();
-    // Each answer is one JSON object in a line.
-    while !answer.ends_with(b"}\n") {
-        anyhow::ensure!(connection.read_buf(&mut answer).await? > 0, "the connection was closed");
+    let mut response = Vec::new();
+    // Each response is one JSON object in a line.
+    while !response.ends_with(b"}\n") {
+        anyhow::ensure!(connection.read_buf(&mut response).await? > 0, "the connection was closed");
     }
-    Ok(String::from_utf8(answer)?)
+    Ok(String::from_utf8(response)?)
 }

@@ -1,4 +1,4 @@
-//! Facts about the machine.
+//! Describes the machine that the benchmarks run on, for the report.
 
 use std::fs;
 use std::path::Path;

@@ -1,18 +1,18 @@
-//! `make bench`: compares a node with its limits in the same run, because figures of a shared machine mean little by
-//! themselves.
+//! `make bench`: compares a node with baselines that are measured in the same run, because absolute numbers from a
+//! shared machine mean little. The code calls a baseline a *limit*.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`workload`] | what is sent, by how many, to whom, and the goal |
-//! | [`row`] | measuring in turn, judging by medians |
+//! | [`workload`] | the requests, connections, contenders and goal of each workload |
+//! | [`row`] | running the contenders alternately and comparing their medians |
 //! | [`steady`] | the warm-up |
-//! | [`contender`] | a round: the node, a limit, a peer |
+//! | [`contender`] | one round against the node, a baseline or another server |
 //! | [`load`] | prebuilt requests over plain sockets |
-//! | [`bare`], [`disk`], [`peers`] | the limits: HTTP alone, the disk alone; and others |
+//! | [`bare`], [`disk`], [`peers`] | the baselines (HTTP alone, disk alone), and other servers |
 //! | [`waiting`] | waiting fetches, memory |
-//! | [`writing`] | syncs a request, deletion under load |
-//! | [`remembering`] | many keys and producers |
-//! | [`machine`], [`report`] | what the figures stand beside, and how they are told |
+//! | [`writing`] | syncs per request, deletion under load |
+//! | [`remembering`] | deduplication state for many idempotency keys and producers |
+//! | [`machine`], [`report`] | the description of the machine, and the formatted results |
 //! | [`groups`], [`live`] | `make bench WHAT=groups` and `make bench WHAT=live` |
 //! | [`controller`] | `make bench WHAT=controller` |
 //! | [`queues`] | the workers of `make bench WHAT=queues` |

@@ -57,7 +57,7 @@ impl Peer {
             && !said.windows(8).any(|word| word == b"\"created")
         {
             ensure!(
-                tokio::time::timeout(ANSWER_TIMEOUT, stream.read_buf(&mut said)).await?? > 0,
+                tokio::time::timeout(RESPONSE_TIMEOUT, stream.read_buf(&mut said)).await?? > 0,
                 "nats-server hung up"
             );
             if said.windows(7).any(|word| word == b"\"error\"") {
@@ -111,7 +111,7 @@ impl Peer {
     }
 }
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Drop for Peer {
     fn drop(&mut self) {

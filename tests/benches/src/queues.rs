@@ -1,5 +1,5 @@
-//! `bench queue-round http|nats ADDRESS NAME RECORDS BATCH`: 16 workers empty a queue that has so many records. Prints
-//! the acknowledged records a second.
+//! `bench queue-round http|nats ADDRESS NAME RECORDS BATCH`: 16 workers drain a queue of `RECORDS` records. Prints the
+//! number of acknowledged records per second.
 //!
 //! Both clients are equally thin. A worker asks for `BATCH` records, and sends their acknowledgements with its next
 //! request. A record counts when the server has confirmed its acknowledgement.
@@ -57,7 +57,7 @@ impl Round<'_> {
         let mut stream = self.connect().await?;
         let mut receipts = Vec::<String>::new();
         let mut line = String::new();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         while self.left.get() > 0 {
             let wait = if receipts.is_empty() { 1_000 } else { 0 };
             let body = format!(r#"{{"max_records":{batch},"max_wait_ms":{wait},"ack":[{}]}}"#, receipts.join(","));
@@ -70,12 +70,13 @@ impl Round<'_> {
             while line != "\r\n" {
                 read_line(&mut stream, &mut line).await?;
                 if let Some(length) = line.strip_prefix("content-length: ") {
-                    answer.resize(length.trim().parse()?, 0);
+                    response.resize(length.trim().parse()?, 0);
                 }
             }
-            stream.read_exact(&mut answer).await?;
+            stream.read_exact(&mut response).await?;
 
-            let (records, results) = answer.split_at(memmem::rfind(&answer, br#""results":"#).context("no results")?);
+            let (records, results) =
+                response.split_at(memmem::rfind(&response, br#""results":"#).context("no results")?);
             ensure!(memmem::find_iter(results, br#""outcome":"ok""#).count() == receipts.len(), "a lease is lost");
             self.count(receipts.len())?;
             let field = br#""receipt":"#;

@@ -1,5 +1,5 @@
-//! The cost of recognizing repeated requests: memory, files and start time with a million keys and a hundred thousand
-//! producers.
+//! Measures the cost of deduplicating retries: memory, files and startup time with a million idempotency keys and a
+//! hundred thousand producers.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -62,8 +62,8 @@ fn fill_keys(node: &Process) -> anyhow::Result<()> {
     for key in 0..KEYS / BATCHES {
         let request = http::Request::new("POST", "/v1/topics/keys/partitions/0/batches")
             .header("content-type", batch::MEDIA_TYPE);
-        let answer = request.header("idempotency-key", key.to_string()).body(body.clone()).send(node.address())?;
-        ensure!(answer.status == 200, "filling: {}", answer.text());
+        let response = request.header("idempotency-key", key.to_string()).body(body.clone()).send(node.address())?;
+        ensure!(response.status == 200, "filling: {}", response.text());
     }
     Ok(())
 }

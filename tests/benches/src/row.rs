@@ -13,7 +13,7 @@ use super::steady::warm_up;
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Goal {
-    /// A share of the limit's rate.
+    /// A fraction of the baseline's throughput.
     Ratio { least: f64 },
     /// Records per second.
     Rate { least: f64 },
@@ -21,7 +21,7 @@ pub(crate) enum Goal {
     RateOrRatio { rate: f64, ratio: f64 },
     /// Values in 10⁶ bytes per second.
     Bandwidth { least: f64 },
-    /// A share of the limit's rate, with at most `cpu_times` times its CPU time for each byte.
+    /// A fraction of the baseline's throughput, with at most `cpu_times` times its CPU time for each byte.
     RangeRead { least: f64, cpu_times: f64 },
     /// A median latency of at most `times` times the limit's plus one `fdatasync`.
     Latency { times: f64, fdatasync_us: f64 },

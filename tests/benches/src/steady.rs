@@ -1,6 +1,6 @@
-//! The warm-up of a server: it is measured only after two rounds in a row agree.
+//! Warms up a server. Measurement starts only after two consecutive rounds have similar throughput.
 
-/// The largest difference between the two rates, as a share of the higher one.
+/// The largest difference between the two rates, as a fraction of the higher one.
 const TOLERANCE: f64 = 0.1;
 /// A server that is not steady after this many rounds is measured all the same, and marked in the table.
 const MOST_ROUNDS: usize = 30;

@@ -1,4 +1,4 @@
-//! Waiting fetches and memory, which are not rates.
+//! Measures idle memory use, and the wake-up latency and CPU usage of long-polling fetches.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -305,9 +305,9 @@ async fn fetch_batches(id: &'static str, processes: &mut Processes) -> anyhow::R
     create_topic(address, "bench", 1)?;
     let batch = Batch::of(KIB)?;
     for _ in 0..=RANGE_BYTES / batch.body.len() {
-        let answer = http::Request::new("POST", &path(0, "batches")).body(batch.body.to_vec());
-        let answer = answer.header("Content-Type", batch::MEDIA_TYPE).send(address)?;
-        ensure!(answer.status == 200, "filling: {}", answer.text());
+        let response = http::Request::new("POST", &path(0, "batches")).body(batch.body.to_vec());
+        let response = response.header("Content-Type", batch::MEDIA_TYPE).send(address)?;
+        ensure!(response.status == 200, "filling: {}", response.text());
     }
     let target = format!("{}?offset=0&max_bytes={RANGE_BYTES}", path(0, "batches"));
     let range = http::get(address, &target)?.body;
@@ -338,8 +338,8 @@ async fn fetch(id: &'static str, processes: &mut Processes, absent: &mut Vec<Str
     let address = processes.node.address();
     create_topic(address, "bench", 1)?;
     for _ in 0..PAGES * PAGE / 100 + 1 {
-        let answer = http::Request::json(&path(0, "records"), envelope(100, KIB)).send(address)?;
-        ensure!(answer.status == 200, "filling: {}", answer.text());
+        let response = http::Request::json(&path(0, "records"), envelope(100, KIB)).send(address)?;
+        ensure!(response.status == 200, "filling: {}", response.text());
     }
     let target =
         |page: usize| format!("{}?offset={}&max_records={PAGE}&max_bytes=1100000", path(0, "records"), page * PAGE);
@@ -398,8 +398,8 @@ pub(crate) fn create_topic(address: SocketAddr, name: &str, partitions: usize) -
 
 /// Creates a topic from its JSON.
 pub(crate) fn create(address: SocketAddr, topic: &str) -> anyhow::Result<()> {
-    let answer = http::Request::json("/v1/topics", topic.to_owned()).send(address)?;
-    ensure!(answer.status == 201, "creating {topic}: {}", answer.text());
+    let response = http::Request::json("/v1/topics", topic.to_owned()).send(address)?;
+    ensure!(response.status == 201, "creating {topic}: {}", response.text());
     Ok(())
 }
 

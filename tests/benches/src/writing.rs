@@ -73,8 +73,8 @@ async fn deletion(duration: Duration) -> anyhow::Result<Other> {
             tokio::time::sleep(duration / 4).await;
             let request =
                 http::Request::json("/v1/topics/old/partitions/0/trim", format!(r#"{{"before_offset":{end}}}"#));
-            let answer = tokio::task::spawn_blocking(move || request.send(address)).await??;
-            ensure!(answer.status == 200, "trimming: {}", answer.text());
+            let response = tokio::task::spawn_blocking(move || request.send(address)).await??;
+            ensure!(response.status == 200, "trimming: {}", response.text());
             Ok(())
         };
         let (measured, ()) = tokio::try_join!(load.run(duration), trim)?;
@@ -96,8 +96,8 @@ fn fill(address: SocketAddr, segments: usize, segment_bytes: usize) -> anyhow::R
     for n in 0..=segments * requests {
         let request =
             http::Request::new("POST", "/v1/topics/old/partitions/0/batches").header("Content-Type", batch::MEDIA_TYPE);
-        let answer = request.body(body.clone()).send(address)?;
-        ensure!(answer.status == 200, "filling: {}", answer.text());
+        let response = request.body(body.clone()).send(address)?;
+        ensure!(response.status == 200, "filling: {}", response.text());
         if n > 0 && n % requests == 0 {
             ends.push(n as u64 * records);
         }

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs Keycloak and oidc-provider, and uses their tokens on a node (see check.py).
 # Needs Python 3.11, Node.js 20 or later, and Java 17 with Maven. With PROVIDERS_DIR, the downloads stay in that folder for the next run.
-# With RECORD=tests/fixtures/identity-providers, the fixtures are written anew.
+# With RECORD=tests/fixtures/identity-providers, the fixtures are regenerated.
 # Usage: run.sh PATH_TO_TIDEGATE
 set -eu
 tidegate="$(realpath "${1:?usage: run.sh PATH_TO_TIDEGATE}")"

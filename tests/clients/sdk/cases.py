@@ -262,7 +262,7 @@ class Cases(unittest.TestCase):
         self.addCleanup(proxy.shutdown)
         with Tidegate(f"127.0.0.1:{proxy.server_port},{URL}") as tg:
             # It is not safe to repeat.
-            error = self.fails("bad-answer", tg.api.create_topic, {"name": "any"})
+            error = self.fails("unexpected-response", tg.api.create_topic, {"name": "any"})
             self.assertEqual((len(requests), error.may_have_effect), (1, True))
             tg.api.get_topic(self.name)
 

@@ -1,5 +1,6 @@
-//! A bank on real data: each flight is a transfer of its miles from the aircraft to its destination. Worker processes
-//! read the transfers and book both sides, while they and the nodes are killed and a tenth of the answers is lost.
+//! A bank workload on real data: each flight transfers its miles from the aircraft's account to the destination's.
+//! Worker processes read the transfers and write the debit and the credit, while workers and nodes are killed and a
+//! tenth of the responses are lost.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -108,8 +109,8 @@ pub fn run(plan: Plan, flights: &[Flight]) -> anyhow::Result<String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let nodes = Nodes::running(3)?;
     for topic in TOPICS {
-        let answer = nodes.at.call(1, "PUT", &format!("/v1/topics/{topic}"), &json!({"partitions": PARTITIONS}))?;
-        ensure!(answer.status == 201, "{}", answer.text());
+        let response = nodes.at.call(1, "PUT", &format!("/v1/topics/{topic}"), &json!({"partitions": PARTITIONS}))?;
+        ensure!(response.status == 201, "{}", response.text());
     }
     nodes.same_metadata()?;
 

@@ -1,4 +1,4 @@
-//! Long runs with faults, each with a check of all that clients were told.
+//! Campaigns: long fault-injection runs that verify every response that the clients received.
 //!
 //! | module | subject |
 //! |---|---|

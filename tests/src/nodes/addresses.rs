@@ -94,17 +94,17 @@ impl Addresses {
 
     /// The body of a `GET` that succeeds within a second.
     pub fn probe(self, node: u8, target: &str) -> Option<Value> {
-        let answer = self.call_within(Duration::from_secs(1), node, "GET", target, &Value::Null).ok()?;
-        (answer.status == 200).then(|| answer.json())
+        let response = self.call_within(Duration::from_secs(1), node, "GET", target, &Value::Null).ok()?;
+        (response.status == 200).then(|| response.json())
     }
 
     /// The lines of a node's metrics with its term and its role in the quorum. A node without a controller answers
     /// little else.
     pub(super) fn raft_metrics(self, node: u8) -> Vec<String> {
-        let Ok(answer) = self.call_within(Duration::from_secs(5), node, "GET", "/metrics", &Value::Null) else {
+        let Ok(response) = self.call_within(Duration::from_secs(5), node, "GET", "/metrics", &Value::Null) else {
             return Vec::new();
         };
-        let text = String::from_utf8_lossy(&answer.body);
+        let text = String::from_utf8_lossy(&response.body);
         text.lines()
             .filter(|line| line.starts_with("tidegate_raft_") && !line.contains('{'))
             .map(str::to_owned)

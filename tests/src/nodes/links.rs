@@ -1,4 +1,5 @@
-//! Relays between the nodes of a cluster. A cut holds all bytes and closes nothing, as a network without a route does.
+//! Relays the traffic between a cluster's nodes so that tests can partition the network. A cut link holds back all
+//! bytes without closing connections, like a network that has lost its route.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -104,7 +104,7 @@ impl Nodes {
         Ok(self.links.iter_mut().try_for_each(|links| links.set_running(node, is_running))?)
     }
 
-    /// Sets a key for the next start of a node. A node that is no founder joins through node 1.
+    /// Sets a key for the next start of a node. A node that is not an initial voter joins through node 1.
     pub fn set(&mut self, node: u8, key: &str, value: &str) -> &mut Self {
         let at = self.at;
         let defaults = [
@@ -157,7 +157,7 @@ impl Nodes {
         self.healthy()
     }
 
-    /// As [`Nodes::start_all`], for a new cluster that needs credentials. All later calls are those of its
+    /// As [`Nodes::start_all`], for a new cluster that needs credentials. All later requests are sent as its
     /// administrator.
     pub fn start_with_accounts(&mut self) -> anyhow::Result<u8> {
         let ids = self.set_all("auth.required", "true").ids();
@@ -302,7 +302,7 @@ impl Nodes {
         bail!("waited in vain until {what}\n{}", self.configs.keys().map(end).collect::<String>())
     }
 
-    /// Waits until a node's answer to a `GET` is as meant, and returns it.
+    /// Waits until a node's response to a `GET` is as meant, and returns it.
     pub fn shows(&self, node: u8, target: &str, is_meant: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
         self.until(&format!("node {node} shows the expected {target}"), || {
             self.at.probe(node, target).filter(&is_meant)

@@ -51,9 +51,9 @@ impl Shared {
         tokio::time::sleep(after).await;
         let mut node = if let Some(node) = on { node } else { self.dial().await? };
         node.stream.write_all(&request.bytes).await?;
-        let answer = tokio::time::timeout(STRAY_TIMEOUT, node.message()).await??.context("no answer")?;
+        let response = tokio::time::timeout(STRAY_TIMEOUT, node.message()).await??.context("no answer")?;
         count(&self.counters.strays);
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -95,7 +95,7 @@ impl Connection {
             match request.kafka_request() {
                 // These are few, and a late one does the most harm.
                 Some((ApiKey::EndTxn, _)) => faults.late_requests *= 10,
-                // A late one joins the next transaction: see the limits in docs/decisions/kafka-transactions.md.
+                // A late one joins the next transaction: see the limits in docs/decisions/transactions.md.
                 Some((ApiKey::TxnOffsetCommit, ..5)) => faults.late_requests = 0,
                 _ => {}
             }
@@ -140,24 +140,24 @@ impl Connection {
                 count(&counters.duplicated);
                 copy = Some(self.send_stray(Arc::clone(&request), Duration::ZERO).await);
             }
-            Fate::Pass | Fate::LateCopy | Fate::LoseAnswer | Fate::CutAnswer | Fate::LateAnswer => {}
+            Fate::Pass | Fate::LateCopy | Fate::LoseResponse | Fate::CutResponse | Fate::LateResponse => {}
         }
         let node = self.node().await?;
         node.stream.write_all(&request.bytes).await?;
         self.shared.passed.send_modify(|passed| *passed += 1);
-        let mut answer = self.node().await?.message().await?.context("no answer")?;
+        let mut response = self.node().await?.message().await?.context("no answer")?;
         match (fate, copy) {
-            (Fate::LoseAnswer, _) => {
+            (Fate::LoseResponse, _) => {
                 count(&counters.lost_answers);
                 anyhow::bail!("the answer is lost");
             }
-            (Fate::CutAnswer, _) => {
+            (Fate::CutResponse, _) => {
                 count(&counters.cut_answers);
-                let part = self.random.within(answer.cut_range());
-                self.client.stream.write_all(&answer.bytes[..part]).await?;
+                let part = self.random.within(response.cut_range());
+                self.client.stream.write_all(&response.bytes[..part]).await?;
                 anyhow::bail!("cut in the answer");
             }
-            (Fate::LateAnswer, _) => {
+            (Fate::LateResponse, _) => {
                 count(&counters.late_answers);
                 tokio::time::sleep(late).await;
             }
@@ -165,10 +165,10 @@ impl Connection {
                 count(&counters.late_copies);
                 self.send_stray(request, late).await;
             }
-            (_, Some(copy)) if self.random.coin() => answer = copy.await.context("the copy got no answer")?,
+            (_, Some(copy)) if self.random.coin() => response = copy.await.context("the copy got no answer")?,
             _ => {}
         }
-        self.client.stream.write_all(&answer.bytes).await?;
+        self.client.stream.write_all(&response.bytes).await?;
         count(&counters.answers);
         Ok(())
     }
@@ -193,8 +193,8 @@ impl Connection {
         let (sender, receiver) = oneshot::channel();
         self.strays.spawn(async move {
             // An error means that the node is gone. Most responses have no receiver.
-            if let Ok(answer) = shared.stray(request, after, on).await {
-                let _ = sender.send(answer);
+            if let Ok(response) = shared.stray(request, after, on).await {
+                let _ = sender.send(response);
             }
         });
         receiver

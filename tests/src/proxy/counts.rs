@@ -1,4 +1,4 @@
-//! Counts what a bad network has done.
+//! Counts the faults that the proxy has injected.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

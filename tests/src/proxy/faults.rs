@@ -9,7 +9,7 @@ pub struct Faults {
     pub dropped: u64,
     /// The connection breaks in the middle of the request's body.
     pub cut_requests: u64,
-    /// The node answers, but the response is dropped.
+    /// The node responds, but the response is dropped.
     pub lost_answers: u64,
     /// The connection breaks in the middle of the response.
     pub cut_answers: u64,
@@ -81,12 +81,12 @@ pub(super) enum Fate {
     Pass,
     Drop,
     CutRequest,
-    LoseAnswer,
-    CutAnswer,
+    LoseResponse,
+    CutResponse,
     Duplicate,
     LateCopy,
     LateRequest,
-    LateAnswer,
+    LateResponse,
     HoldBack,
 }
 
@@ -95,12 +95,12 @@ pub(super) fn fate(faults: &Faults, random: &mut Random) -> Fate {
     for (rate, fate) in [
         (faults.dropped, Fate::Drop),
         (faults.cut_requests, Fate::CutRequest),
-        (faults.lost_answers, Fate::LoseAnswer),
-        (faults.cut_answers, Fate::CutAnswer),
+        (faults.lost_answers, Fate::LoseResponse),
+        (faults.cut_answers, Fate::CutResponse),
         (faults.duplicated, Fate::Duplicate),
         (faults.late_copies, Fate::LateCopy),
         (faults.late_requests, Fate::LateRequest),
-        (faults.late_answers, Fate::LateAnswer),
+        (faults.late_answers, Fate::LateResponse),
         (faults.held_back, Fate::HoldBack),
     ] {
         if number < rate {
@@ -179,8 +179,8 @@ mod tests {
             (0..10_000).map(|_| fate(&faults, &mut random)).collect::<Vec<_>>()
         };
         assert!(draw(Faults::default(), 1).iter().all(|fate| *fate == Fate::Pass));
-        let alone = [Fate::Drop, Fate::CutRequest, Fate::LoseAnswer, Fate::CutAnswer];
-        let more = [Fate::Duplicate, Fate::LateCopy, Fate::LateRequest, Fate::LateAnswer, Fate::HoldBack];
+        let alone = [Fate::Drop, Fate::CutRequest, Fate::LoseResponse, Fate::CutResponse];
+        let more = [Fate::Duplicate, Fate::LateCopy, Fate::LateRequest, Fate::LateResponse, Fate::HoldBack];
         let every = Faults::every(50, Duration::from_secs(1));
         for (faults, expected) in [(Faults::each(50), alone.to_vec()), (every, [&alone[..], &more[..]].concat())] {
             let fates = draw(faults, 1);

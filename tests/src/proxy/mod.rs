@@ -1,8 +1,8 @@
-//! A bad network in front of a node: connections break before, during and after a request; responses are lost or late;
-//! requests are duplicated, late or reordered; the node is gone or has another port.
+//! A proxy that simulates a faulty network: connections break before, during and after a request; responses are lost or
+//! late; requests are duplicated, late or reordered; the node is gone or has another port.
 //!
 //! ```text
-//!   client ──> [ request ── which fate? ── node ── answer ] ──> client
+//!   client ──> [ request ── pick fault ─── node ── response ] ──> client
 //!                │   │        │      │               │
 //!          dropped   │   half of it  held back    lost, half of it,
 //!                    │                            or late
@@ -14,9 +14,9 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `faults` | what may happen, how often, and the dice |
-//! | `counts` | what has happened |
-//! | `connection` | one client's requests, each with its fate |
+//! | `faults` | the possible faults, their rates, and the random choice |
+//! | `counts` | counts of injected faults |
+//! | `connection` | one client's requests, each with its fault |
 //! | `wire` | where messages end |
 
 mod connection;

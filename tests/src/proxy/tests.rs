@@ -1,4 +1,4 @@
-//! Each fault in front of a simple server, which keeps all requests and returns their number.
+//! Tests each of the proxy's faults against a simple server that records and numbers all requests.
 
 use std::time::{Duration, Instant};
 
@@ -67,8 +67,8 @@ async fn answer_all(mut side: Side, connection: usize, received: watch::Sender<R
             received.push((connection, body));
             count = received.len();
         });
-        let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n{count:010}");
-        if !is_whole || side.stream.write_all(answer.as_bytes()).await.is_err() {
+        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n{count:010}");
+        if !is_whole || side.stream.write_all(response.as_bytes()).await.is_err() {
             return;
         }
     }
@@ -91,8 +91,8 @@ impl Client {
     async fn ask(&mut self, body: &str) -> anyhow::Result<usize> {
         let request = format!("POST /x HTTP/1.1\r\ncontent-length: {}\r\n\r\n{body}", body.len());
         self.0.stream.write_all(request.as_bytes()).await?;
-        let answer = self.0.message().await?.context("no answer")?;
-        Ok(body_of(&answer.bytes).parse()?)
+        let response = self.0.message().await?.context("no answer")?;
+        Ok(body_of(&response.bytes).parse()?)
     }
 }
 

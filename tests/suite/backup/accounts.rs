@@ -1,4 +1,4 @@
-//! The accounts in a backup.
+//! Backing up and restoring accounts.
 
 use std::fs;
 use std::path::PathBuf;
@@ -105,7 +105,7 @@ fn accounts_are_restored_once() {
     let new = new.restart(&[]).unwrap();
     vault.expect(&new.admin, "restore --key-file right", 0, "");
     vault.expect(&old.admin, "create --key-file right", 0, "");
-    vault.expect(&new.admin, "restore --key-file right", 0, "has taken those of another backup");
+    vault.expect(&new.admin, "restore --key-file right", 0, "accounts from another backup");
     old.admin.must("DELETE", &key_path, &NULL).unwrap();
     vault.expect(&old.admin, "restore --key-file right", 0, "this cluster has newer ones");
     for node in [&new, &old] {
@@ -118,7 +118,7 @@ fn accounts_are_restored_once() {
 }
 
 /// An open node, a missing or wrong key, and a damaged file are refused before anything is written. A namesake gets no
-/// rights.
+/// permissions.
 #[test]
 fn restores_that_would_let_strangers_in_are_refused() {
     let (old, _) = source();
@@ -128,7 +128,7 @@ fn restores_that_would_let_strangers_in_are_refused() {
     let open = Caller::anonymous(open_node.address());
     vault.expect(&old.admin, "create", 0, "");
     vault.expect(&open, "restore", 1, "auth.required=true");
-    vault.expect(&old.admin, "create -q", 0, "warning: not in the backup: the present accounts");
+    vault.expect(&old.admin, "create -q", 0, "warning: not in the backup: the current accounts");
 
     let new = Guarded::start(&[]).unwrap();
     vault.expect(&old.admin, "create --key-file right", 0, "");
@@ -140,7 +140,7 @@ fn restores_that_would_let_strangers_in_are_refused() {
         .unwrap();
     let whole = fs::read(&sealed).unwrap();
     for verb in ["verify", "restore"] {
-        vault.expect(&new.admin, &format!("{verb} --key-file wrong"), 1, "the key is not that of");
+        vault.expect(&new.admin, &format!("{verb} --key-file wrong"), 1, "the key does not decrypt");
         fs::write(&sealed, &whole[1..]).unwrap();
         vault.expect(&new.admin, &format!("{verb} --key-file right"), 1, "is damaged");
         fs::write(&sealed, &whole).unwrap();
@@ -157,8 +157,8 @@ fn restores_that_would_let_strangers_in_are_refused() {
     assert_eq!(reads(&new, ALICE), [200, 403]);
 }
 
-/// Lists are filtered by rights, so a backup by a user with few rights lacks groups. It says so, and so does its
-/// restore.
+/// Lists are filtered by permissions, so a backup by a user with few permissions lacks groups. It says so, and so does
+/// its restore.
 #[test]
 fn missing_permissions_are_named() {
     let (node, _) = source();
@@ -169,7 +169,7 @@ fn missing_permissions_are_named() {
     vault.expect(&node.admin, "restore", 0, "not restored: the groups and queues that the caller may not describe");
 }
 
-/// The groups of all users do not count for the share of the administrator who restores them.
+/// The groups of all users do not count against the per-user limit of the administrator who restores them.
 #[test]
 fn restored_groups_have_no_owner() {
     let (old, _) = source();

@@ -82,7 +82,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 async fn fill(node: &Process) {
     let client = Client::new(&node.url()).unwrap();
     make(&client, "orders", 2, &[("compression.type", "zstd")]).await;
-    make(&client, "stamped", 1, &[("message.timestamp.type", "LogAppendTime")]).await;
+    make(&client, "server-time", 1, &[("message.timestamp.type", "LogAppendTime")]).await;
     make(&client, "trimmed", 2, &[("segment.bytes", "1048576")]).await;
     let table = [("cleanup.policy", "compact"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0.01")];
     make(&client, "table", 1, &table).await;
@@ -98,7 +98,7 @@ async fn fill(node: &Process) {
             NewRecord::new(tidegate_client::Value::Tombstone).key("gone"),
         ];
         produce(&client, "orders", 0, &records).await;
-        produce(&client, "stamped", 0, &records[..2]).await;
+        produce(&client, "server-time", 0, &records[..2]).await;
         for partition in 0..2 {
             produce(&client, "trimmed", partition, &[NewRecord::text("x".repeat(100_000)), NewRecord::text("x")]).await;
         }
@@ -136,7 +136,7 @@ fn table(records: &[Value]) -> std::collections::BTreeMap<String, Value> {
 /// Compares the restored topics with the originals. The topic that was written during the backup must have at least
 /// `least` records.
 fn compare(node: &Process, other: &Process, least: u64) {
-    for (topic, partitions) in [("orders", 2), ("stamped", 1), ("trimmed", 2)] {
+    for (topic, partitions) in [("orders", 2), ("server-time", 1), ("trimmed", 2)] {
         for partition in 0..partitions {
             let (earliest, latest, records) = content(other, topic, partition, None);
             let there = content(node, topic, partition, Some(latest));
@@ -384,13 +384,13 @@ async fn copies_are_appended_at_the_log_end() {
         ("expected_offset=0&acks=none", &[], 400),
         ("expected_offset=0", &[("Idempotency-Key", "k")], 400),
     ] {
-        let answer = post(query, header);
-        assert_eq!(answer.status, status, "{query}: {}", answer.text());
+        let response = post(query, header);
+        assert_eq!(response.status, status, "{query}: {}", response.text());
     }
     assert_eq!(content(&node, "to", 0, None).1, 0);
-    let answer = post("expected_offset=0", &[]);
+    let response = post("expected_offset=0", &[]);
     assert_eq!(
-        (answer.status, answer.json()),
+        (response.status, response.json()),
         (200, json!({"base_offset": 0, "last_offset": 2, "durability": "fsync"}))
     );
     let again = post("expected_offset=0", &[]);

@@ -1,4 +1,4 @@
-//! Readers go on after a restore, or are told what they have missed.
+//! After a restore, readers resume at their positions or are told which records they missed.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -170,22 +170,22 @@ fn clients_wait_for_the_end_of_a_restore() {
     for (method, target, body) in refused {
         assert_eq!(caller.call(method, &target, &body).unwrap().code(), "topic-restoring", "{target}");
     }
-    let mut answer = site.call("PUT", "/v1/groups/g/members/early", &json!({"topics": ["t"]}));
-    assert_eq!(answer["assignment"], json!([]));
+    let mut response = site.call("PUT", "/v1/groups/g/members/early", &json!({"topics": ["t"]}));
+    assert_eq!(response["assignment"], json!([]));
     assert!(
         process::run(&["topic", "describe", "t", "--server", &site.node.url()])
             .is_ok_and(|(_, out, _)| out.contains("closed until"))
     );
 
     backup(&site, "restore", &folder);
-    answer = site.call(
+    response = site.call(
         "POST",
         "/v1/groups/g/members/early/poll",
-        &json!({"cursor": answer["cursor"], "max_wait_ms": 20_000}),
+        &json!({"cursor": response["cursor"], "max_wait_ms": 20_000}),
     );
-    assert_eq!(events(&answer), ["b"]);
+    assert_eq!(events(&response), ["b"]);
 
-    site.call("POST", "/v1/groups/g/members/early/leave", &json!({"cursor": answer["cursor"]}));
+    site.call("POST", "/v1/groups/g/members/early/leave", &json!({"cursor": response["cursor"]}));
     backup(&site, "restore", &folder);
     assert!(caller.consume("g").unwrap().is_empty(), "a repeated restore does not move the group back");
 }

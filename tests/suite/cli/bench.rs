@@ -1,5 +1,5 @@
-//! `tidegate bench`: stable names in its results, detection of wrong records, and its end when the node is gone. No
-//! test expects a certain speed.
+//! `tidegate bench`: its result fields are stable, it detects wrong records, and it exits when the node disappears. No
+//! test expects a particular speed.
 
 use std::fs;
 use std::path::Path;
@@ -230,8 +230,8 @@ fn an_altered_record_is_found() {
     let text = |record: &Value| format!(r#"{{"value":{{"t":{},"d":{}}}}}"#, record["t"], record["d"]);
     let produce = |node: &Process, records: &[Value]| {
         let body = format!(r#"{{"records":[{}]}}"#, records.iter().map(text).collect::<Vec<_>>().join(","));
-        let answer = Request::json(&format!("/v1/topics/{topic}/records"), body).send(node.address()).unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = Request::json(&format!("/v1/topics/{topic}/records"), body).send(node.address()).unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
     };
     produce(&node, &records[..200]);
     let (code, altered, err) = verify(&node, &topic, &file, "json");
@@ -241,7 +241,7 @@ fn an_altered_record_is_found() {
     for form in ["json", "batches"] {
         let (code, altered, err) = verify(&node, &topic, &file, form);
         assert_eq!((code, &altered["integrity"]["status"]), (Some(1), &"different".into()), "one record is another");
-        assert!(json(&err)["detail"].as_str().unwrap().contains("not those that were acknowledged"), "{err}");
+        assert!(json(&err)["detail"].as_str().unwrap().contains("differ from the acknowledged records"), "{err}");
         assert_eq!(
             altered["integrity"]["partitions"], result["integrity"]["partitions"],
             "it shows what was acknowledged"
@@ -249,7 +249,8 @@ fn an_altered_record_is_found() {
     }
 }
 
-/// If the node disappears, the bench ends with exit code 5. Its result has the figures so far and the errors by code.
+/// If the node disappears, the bench ends with exit code 5. Its result has the statistics so far and the errors by
+/// code.
 #[test]
 fn the_node_disappears() {
     for what in ["produce", "e2e", "mixed"] {
@@ -276,7 +277,7 @@ fn the_node_disappears() {
         let errors = result["produce"]["errors"].as_object().unwrap();
         assert!(errors.keys().any(|code| code == "unreachable" || code == "connection-broken"), "{what}: {errors:?}");
         assert!(
-            result["ended_early"].as_str().is_some_and(|why| why.contains("no server answers")),
+            result["ended_early"].as_str().is_some_and(|why| why.contains("cannot connect to")),
             "{what}: {result}"
         );
         assert_eq!(result["integrity"]["status"], "not-checked", "{what}");

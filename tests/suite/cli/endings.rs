@@ -36,7 +36,7 @@ async fn failures_report_progress() {
     let part = site.run(&values, "7\n[{\"t\":1},{\"t\":2},{\"t\":\"x\"},{\"t\":4}]\n");
     let summary: serde_json::Value = serde_json::from_slice(&part.out).unwrap();
     assert_eq!((&summary["records"], &summary["unbroken_to_line"]), (&3.into(), &1.into()));
-    part.failed(1, &["all up to line 1, and some of line 2; --from-line 2 continues, and sends again records"]);
+    part.failed(1, &["all up to line 1, and some of line 2; --from-line 2 continues, but resends records"]);
 
     // Only the server knows the topic's range of timestamps.
     let refused = site.run(&["produce", "t", "-f", r"%T %v\n"], "5 a\n9000000000000000 b\n");

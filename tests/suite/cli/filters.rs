@@ -11,8 +11,8 @@ async fn site() -> Site {
     let line = |n: u32| format!(r#"{{"partition":{0},"key":"k{0}","timestamp":{n},"value":{n}}}"#, n % 2) + "\n";
     let body = String::from_iter((0..3_000).map(line));
     let request = tidegate_tests::http::Request::new("POST", "/v1/topics/t/records/stream");
-    let answer = request.header("content-type", "application/x-ndjson").body(body).send(site.node.address());
-    assert_eq!(answer.unwrap().status, 200);
+    let response = request.header("content-type", "application/x-ndjson").body(body).send(site.node.address());
+    assert_eq!(response.unwrap().status, 200);
     site
 }
 

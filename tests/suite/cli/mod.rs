@@ -183,7 +183,7 @@ fn help() {
     check("help.txt");
 }
 
-/// If no node answers, the exit code is 5. The message tells where the address comes from and what to do.
+/// If no node responds, the exit code is 5. The message tells where the address comes from and what to do.
 #[test]
 fn no_server() {
     let refusing = ReservedPort::new().unwrap();
@@ -193,11 +193,7 @@ fn no_server() {
     {
         let ran = person.run(verb);
         assert_eq!((ran.code, ran.stdout.as_str()), (Some(5), ""), "{verb:?}");
-        assert!(
-            ran.stderr.contains("no server answers at") && ran.stderr.contains("TIDEGATE_SERVER"),
-            "{}",
-            ran.stderr
-        );
+        assert!(ran.stderr.contains("cannot connect to") && ran.stderr.contains("TIDEGATE_SERVER"), "{}", ran.stderr);
         let ran = person.run(&[verb, &["-o", "json"]].concat());
         let problem: Value = serde_json::from_str(&ran.stderr).unwrap();
         assert_eq!((&problem["code"], &problem["side_effects"]), (&"unreachable".into(), &"none".into()));
@@ -209,7 +205,7 @@ fn no_server() {
     let ran = person.run(&["cluster", "health", "--exit-when-healthy", "--timeout", "300ms", "--interval", "50ms"]);
     assert_eq!(ran.code, Some(5));
     assert!(
-        ran.stdout.contains("no server answers") && ran.stderr.contains("not healthy within 0.3 s"),
+        ran.stdout.contains("cannot connect to") && ran.stderr.contains("not healthy within 0.3 s"),
         "{} {}",
         ran.stdout,
         ran.stderr
@@ -278,7 +274,7 @@ fn watching_outlives_the_node() {
     let _refusing = node.port();
     node.kill().unwrap();
     let sick = lines.find(|health| health["healthy"] == false).unwrap();
-    assert_eq!(sick["problems"][0]["code"], "no-answer");
+    assert_eq!(sick["problems"][0]["code"], "no-response");
     child.kill().unwrap();
     child.wait().unwrap();
 }

@@ -1,4 +1,4 @@
-//! Commands against other servers, hostile or hanging ones, and nodes with faults.
+//! Runs commands against servers that are not Tidegate, hostile or hanging servers, and nodes with faults.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -42,14 +42,14 @@ fn http(status: &str, content_type: &str, body: &str) -> Vec<u8> {
 #[test]
 fn wrong_server() {
     type Answer = fn() -> Vec<u8>;
-    let answers: [(&str, Answer); 5] = [
+    let responses: [(&str, Answer); 5] = [
         ("page", || http("200 OK", "text/html", "<html>hello</html>")),
         ("no page", || http("404 Not Found", "text/html", "<html>hello</html>")),
         ("JSON", || http("200 OK", "application/json", r#"{"hello":"world"}"#)),
         ("broken JSON", || http("200 OK", "application/json", "{")),
         ("garbage", || b"SSH-2.0-OpenSSH_9.6\r\n\0\x01\x02\r\n\r\n".to_vec()),
     ];
-    for (name, answer) in answers {
+    for (name, answer) in responses {
         let url = server(move |_| answer());
         let person = Person::new(Some(url.clone()));
         for verb in [&["topic", "describe", "orders"][..], &["topic", "list"], &["cluster", "health"]] {
@@ -115,7 +115,7 @@ fn hanging_server() {
         let code = child.wait().unwrap().code();
         assert_eq!(code, Some(if verb[0] == "doctor" { 6 } else { 5 }), "{verb:?}: {said}");
         assert!(said.contains("still waiting for http://127.0.0.1"), "{verb:?}: {said}");
-        assert!(format!("{said}{found}").contains("no answer within 10000 ms"), "{verb:?}: {said}{found}");
+        assert!(format!("{said}{found}").contains("no response within 10000 ms"), "{verb:?}: {said}{found}");
     }
 }
 

@@ -199,7 +199,7 @@ async fn impossible_acknowledgements() {
             child.stdin.take().unwrap().write_all(b"a\nb\n").unwrap();
             end(child)
         });
-        ran.await.unwrap().failed(1, &["not what was expected", "no record was written; 2 more may be written"]);
+        ran.await.unwrap().failed(1, &["unexpected response", "no record was written; 2 more may have been written"]);
         server.abort();
     }
 }
@@ -387,7 +387,7 @@ async fn a_refused_record_is_named_once() {
     let ran = site
         .run(&["produce", "t", "-f", r"%T %v\n"], input)
         .failed(1, &["error: line 2: ", "1 record is written: all up to line 1"]);
-    assert_eq!(ran.err.matches("timestamp").count(), 1, "{}", ran.err);
+    assert_eq!(ran.err.matches("accepts timestamps").count(), 1, "{}", ran.err);
     assert!(
         !ran.err.contains("record 0") && !ran.err.contains("record 1:") && ran.err.lines().count() == 2,
         "{}",

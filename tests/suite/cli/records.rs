@@ -449,7 +449,7 @@ async fn refusals() {
         (&["consume", "t", "--from", "@2026-11-21T07:00[Nowhere/Land]"], 2, &["no such time zone"]),
         (&["consume", "t", "--from", "@2026-10-25T02:30[Europe/Berlin]"], 2, &["exists twice", "+02"]),
         (&["consume", "t", "-n", "abc"], 2, &["expected a number of records"]),
-        (&["tail", "t", "-n", "1000000"], 2, &["100,000 at most", "consume --from -1000000"]),
+        (&["tail", "t", "-n", "1000000"], 2, &["the maximum is 100,000", "consume --from -1000000"]),
         (&["tail", "t", "-p", "abc"], 2, &["expected a partition's number"]),
         (&["find", "t", "--key", "k", "-n", "0"], 2, &["at least 1"]),
         (&["find", "t", "--key-base64", "%%%"], 2, &["is not base64", "multiple of 4"]),

@@ -1,4 +1,4 @@
-//! Runs the transcripts `cli/*.txt`. Each line `$ tidegate …` is run against a node. Below it stands the output:
+//! Runs the transcripts `cli/*.txt`. Each line `$ tidegate …` is run against a node. The expected output follows it:
 //! standard output as it is, standard error behind `!`, and the exit code in brackets unless it is 0. Ids, addresses
 //! and paths are masked (`DATA` is the node's data directory), and in `measures.txt` numbers as well. `UPDATE=1`
 //! updates the transcripts. [`super::coverage`] checks that they contain all commands.

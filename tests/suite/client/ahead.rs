@@ -1,4 +1,4 @@
-//! Members of groups that fetch ahead.
+//! Consumer group members that prefetch records.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};

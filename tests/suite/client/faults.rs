@@ -270,7 +270,7 @@ async fn send_to_an_unreachable_node() {
         last = error.cause().map(ToString::to_string);
     }
     assert!(certain > 0, "most were never sent");
-    assert!(last.is_some_and(|cause| cause.contains("no server answers")), "the error has the reason");
+    assert!(last.is_some_and(|cause| cause.contains("cannot connect to")), "the error has the reason");
     assert!((DELIVERY..DELIVERY * 3).contains(&start.elapsed()), "{:?}", start.elapsed());
     assert_eq!(producer.metrics().buffered_bytes, 0);
 

@@ -1,5 +1,4 @@
-//! The Rust client's members of consumer groups: over a bad network and kills of the node, and with control of their
-//! positions.
+//! Consumer groups in the Rust client: network faults, node kills, and manual control of positions.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};

@@ -96,11 +96,11 @@ async fn pass(State(front): State<Arc<Front>>, request: Request) -> Response {
         .body(body)
         .send()
         .await;
-    let answer = sent.unwrap();
-    let status = answer.status();
-    let mut headers = answer.headers().clone();
+    let response = sent.unwrap();
+    let status = response.status();
+    let mut headers = response.headers().clone();
     headers.remove(TRANSFER_ENCODING);
-    (status, headers, Body::from_stream(answer.bytes_stream())).into_response()
+    (status, headers, Body::from_stream(response.bytes_stream())).into_response()
 }
 
 /// A node behind a proxy, and the home directory of a user.

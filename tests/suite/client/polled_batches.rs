@@ -96,7 +96,7 @@ fn poll(address: SocketAddr, accept: &str, mut body: Value) -> Answer {
     Request::json("/v1/groups/g/members/m/poll", body.to_string()).header("accept", accept).send(address).unwrap()
 }
 
-/// The answer has whole batches, and its positions are behind them. Each poll that batches cannot serve gets JSON.
+/// The response has whole batches, and its positions are behind them. Each poll that batches cannot serve gets JSON.
 #[tokio::test]
 async fn only_a_plain_poll_gets_batches() {
     let data = tempfile::tempdir().unwrap();
@@ -105,9 +105,9 @@ async fn only_a_plain_poll_gets_batches() {
     let first = json!([{"topic": "t", "partition": 0}]);
     let both = json!([{"topic": "t", "partition": 0}, {"topic": "t", "partition": 1}]);
 
-    let answer = poll(node.address(), MEDIA_TYPE, json!({"max_records": 2 * BATCH_RECORDS + 1, "paused": first}));
-    assert_eq!(answer.header("content-type"), Some(MEDIA_TYPE));
-    let (length, rest) = answer.body.split_first_chunk().unwrap();
+    let response = poll(node.address(), MEDIA_TYPE, json!({"max_records": 2 * BATCH_RECORDS + 1, "paused": first}));
+    assert_eq!(response.header("content-type"), Some(MEDIA_TYPE));
+    let (length, rest) = response.body.split_first_chunk().unwrap();
     let (object, batches) = rest.split_at(u32::from_be_bytes(*length) as usize);
     let object: Value = serde_json::from_slice(object).unwrap();
     let entry =
@@ -122,7 +122,7 @@ async fn only_a_plain_poll_gets_batches() {
         (MEDIA_TYPE, json!({"paused": both})),
         (&format!("application/json, {MEDIA_TYPE}"), json!({})),
     ] {
-        let answer = poll(node.address(), accept, body.clone());
-        assert_eq!((answer.status, answer.header("content-type")), (200, Some("application/json")), "{body}");
+        let response = poll(node.address(), accept, body.clone());
+        assert_eq!((response.status, response.header("content-type")), (200, Some("application/json")), "{body}");
     }
 }

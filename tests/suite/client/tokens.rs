@@ -1,4 +1,4 @@
-//! The Rust client against a node that needs credentials: tokens that end or are revoked, least rights, quotas.
+//! The Rust client with authentication: expired and revoked tokens, minimal permissions, and quotas.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -161,7 +161,7 @@ async fn tokens_are_replaced_after_a_refusal() {
     assert!(records_pass(false).await.responses("\"401\"") >= 6.0);
 }
 
-/// Concurrent calls share the first token, and the refresh after its revocation. Each record is written once.
+/// Concurrent requests share the first token, and the refresh after its revocation. Each record is written once.
 #[tokio::test]
 async fn concurrent_calls_share_one_refresh() {
     let site = Secured::start().await;
@@ -178,7 +178,7 @@ async fn concurrent_calls_share_one_refresh() {
     assert_eq!(site.admin.offsets("t", 0, None).await.unwrap().latest_offset, 60);
 }
 
-/// A call is repeated once, and only with another token. A 403 leads to no refresh.
+/// A request is retried once, and only with another token. A 403 leads to no refresh.
 #[tokio::test]
 async fn refusals_are_final() {
     let site = Secured::start().await;
@@ -246,7 +246,7 @@ async fn a_follower_outlives_its_tokens() {
     }
 }
 
-/// A follower ends with a permanent error if its only token ends, and if its principal loses the right to read.
+/// A follower ends with a permanent error if its only token ends, and if its principal loses permission to read.
 #[tokio::test]
 async fn a_follower_without_a_permission_ends() {
     let site = Secured::start().await;

@@ -40,7 +40,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
     result.unwrap_err().to_problem().code
 }
 
-/// Each call is repeated until it is answered, and nothing is written twice.
+/// Each request is retried until it is answered, and nothing is written twice.
 #[tokio::test]
 async fn a_bad_network_doubles_nothing() {
     let node = start().await;

@@ -1,4 +1,4 @@
-//! Each request gets the same answer from a leader, a follower, and a node without a replica.
+//! Each request gets the same response from a leader, a follower, and a node without a replica.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -63,7 +63,7 @@ fn while_leaders_move(nodes: &Nodes, interval: Duration, work: impl FnOnce(&dyn 
     });
 }
 
-/// Requests, in which `T` is the topic and `CURSOR` the last cursor; then the status, and a part of the answer.
+/// Requests, in which `T` is the topic and `CURSOR` the last cursor; then the status, and a part of the response.
 const SCRIPT: &str = r#"
 POST /v1/topics/T/records {"records":[{"partition":0,"key":"a","value":1,"timestamp":1000},{"partition":1,"value":2}]} => 200 "offset":0
 POST /v1/topics/T/partitions/0/records {"records":[{"key":"b","value":3,"timestamp":2000}]} idempotency-key:k => 200 "offset":1
@@ -127,17 +127,17 @@ fn every_endpoint_is_answered_by_every_node() {
                 let is_overview = words[0] == "GET" && words[1].matches('/').count() <= 3;
                 let send = || {
                     let begun = Instant::now();
-                    let answer = request.send(nodes.at.client(node)).unwrap();
+                    let response = request.send(nodes.at.client(node)).unwrap();
                     // After a second, an overview leaves out what a leader has not reported.
-                    (!is_overview || begun.elapsed() < Duration::from_secs(1)).then_some(answer)
+                    (!is_overview || begun.elapsed() < Duration::from_secs(1)).then_some(response)
                 };
 
                 next_move();
-                let answer = nodes.until(&line, send).unwrap();
-                if answer.status.to_string() != expected[..3] || !answer.text().contains(expected[3..].trim()) {
-                    wrong.push(format!("node {node}: {line}\n  {} {}", answer.status, answer.text()));
+                let response = nodes.until(&line, send).unwrap();
+                if response.status.to_string() != expected[..3] || !response.text().contains(expected[3..].trim()) {
+                    wrong.push(format!("node {node}: {line}\n  {} {}", response.status, response.text()));
                 }
-                let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+                let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
                 body["cursor"].as_str().inspect(|next| (*next).clone_into(&mut cursor));
             }
         }
@@ -155,9 +155,9 @@ fn large_bodies_are_forwarded() {
         for (partition, node) in [(0, 3), (1, 2)] {
             let send = |request: Request| {
                 next_move();
-                let answer = request.send(nodes.at.client(node)).unwrap();
-                assert!(answer.status == 200, "node {node}: {} {}", answer.status, answer.text());
-                answer
+                let response = request.send(nodes.at.client(node)).unwrap();
+                assert!(response.status == 200, "node {node}: {} {}", response.status, response.text());
+                response
             };
             let lines = format!("{}\n", json!({"partition": partition, "value": "x".repeat(100 << 10)})).repeat(300);
             send(

@@ -1,5 +1,5 @@
-//! One node returns with an older copy of its directory, with wrong bytes, or with a gap in its history. And the
-//! majority is lost.
+//! Recovery when a node restarts with an old copy of its data directory, with corrupt data, or with a gap in its
+//! history, and when a majority of the nodes is lost.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,7 +18,7 @@ fn write_all(nodes: &Nodes, node: u8, numbers: std::ops::Range<u64>) {
     numbers.for_each(|n| write(nodes, node, "t", &json!(n)));
 }
 
-/// The stamps that a node has last saved, by store. They are read from the write-ahead log of its metadata store.
+/// The store generations that a node last saved. They are read from the write-ahead log of its metadata store.
 fn saved_generations(nodes: &Nodes, node: u8) -> Option<BTreeMap<String, u64>> {
     let files = fs::read_dir(nodes.data(node).join("metadata")).ok()?.flatten().map(|entry| entry.path());
     let bytes =
@@ -70,11 +70,11 @@ fn an_older_copy_of_one_node_loses_nothing() {
     nodes.snapshot(restored).unwrap();
 
     let copied = nodes
-        .until("there are stamps", || saved_generations(&nodes, restored).filter(|generations| generations.len() == 3))
+        .until("generations exist", || saved_generations(&nodes, restored).filter(|generations| generations.len() == 3))
         .unwrap();
     let is_later =
         |generations: &BTreeMap<_, _>| copied.iter().all(|(store, count)| generations.get(store) > Some(count));
-    nodes.until("the second node has later stamps", || saved_generations(&nodes, second).filter(is_later)).unwrap();
+    nodes.until("the second node has later counters", || saved_generations(&nodes, second).filter(is_later)).unwrap();
     nodes.kill(second).unwrap();
     write_all(&nodes, third, 3..10);
     must(&nodes, third, "PUT", "/v1/topics/later", &json!({"replication_factor": 1}));
@@ -85,12 +85,13 @@ fn an_older_copy_of_one_node_loses_nothing() {
     nodes.start(second).unwrap();
     let why = format!("the metadata store of node {restored} is an older copy, so the election waits for node {third}");
     for node in [restored, second] {
-        let says_why =
-            || nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|answer| answer.text().contains(&why));
+        let says_why = || {
+            nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|response| response.text().contains(&why))
+        };
         nodes.until("the node names the copy", says_why).unwrap();
     }
 
-    // Without the stamps, the election would begin 4.8 s after the start.
+    // Without store generations, the election would begin 4.8 s after the start.
     let named_at = Instant::now();
     let has_waited = || {
         assert_eq!(nodes.at.call(second, "GET", "/readyz", &Value::Null).unwrap().code(), "starting");
@@ -256,7 +257,7 @@ fn one_restarted_replica_waits_for_a_second_replica() {
     nodes.start(3).unwrap();
     nodes
         .until("health names node 2", || {
-            (fault(&nodes, 3, "no-leader")["detail"] == "it waits for node 2").then_some(())
+            (fault(&nodes, 3, "no-leader")["detail"] == "the leader election waits for node 2").then_some(())
         })
         .unwrap();
     let refused = nodes.at.call(
@@ -272,7 +273,7 @@ fn one_restarted_replica_waits_for_a_second_replica() {
     assert_eq!(values(&nodes, 3, "t"), [0, 1, 2]);
 }
 
-/// The leader's damage is found by a read, and that of a follower by the scan. Both replicas are copied anew.
+/// The leader's damage is found by a read, and a follower's by the scan. Both replicas are re-replicated.
 #[test]
 fn wrong_bytes_are_repaired() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -340,7 +341,7 @@ fn a_new_replica_knows_the_idempotency_keys_of_its_leader() {
         .header("idempotency-key", "k");
     let send = || {
         nodes
-            .until("it is written", || request.send(nodes.at.client(3)).ok().filter(|answer| answer.status == 200))
+            .until("it is written", || request.send(nodes.at.client(3)).ok().filter(|response| response.status == 200))
             .unwrap()
     };
     send();
@@ -371,7 +372,7 @@ fn added_partitions_repeat_no_request() {
             (0..5 * round).flat_map(|key| forms.iter().enumerate().map(move |form| (key, form)))
         {
             let request = request.clone().header("idempotency-key", format!("{form}-{key}"));
-            let send = || request.send(nodes.at.client(round)).ok().filter(|answer| answer.status == 200);
+            let send = || request.send(nodes.at.client(round)).ok().filter(|response| response.status == 200);
             nodes.until("it is written", send).unwrap();
         }
 

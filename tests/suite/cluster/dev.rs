@@ -1,4 +1,4 @@
-//! `tidegate dev`.
+//! `tidegate dev`, which runs a local cluster.
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! The log behind a cursor changes in a cluster.
+//! What readers in a cluster receive when the log that their cursor refers to has changed.
 
 use std::time::Duration;
 
@@ -66,9 +66,9 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
     // An offline replica holds no tombstone back.
     set_ratio("0").unwrap();
     let is_removed = || {
-        let answer =
+        let response =
             leader.call("GET", &format!("/v1/topics/t/partitions/0/records/{tombstone}"), &Value::Null).ok()?;
-        (answer.status == 404).then_some(())
+        (response.status == 404).then_some(())
     };
     nodes.until("the tombstone is removed", is_removed).unwrap();
 
@@ -92,7 +92,7 @@ fn a_replica_that_has_compacted_is_not_re_replicated() {
     nodes.ended(2).unwrap();
     nodes.start_all().unwrap();
     shift(&nodes, "t", &[&[2]]);
-    assert!(!nodes.log(2).contains("copied anew"));
+    assert!(!nodes.log(2).contains("re-replicating"));
 }
 
 /// All nodes are lost, and an older copy of one goes on. The reader has seen epochs that the copy does not know.

@@ -1,4 +1,4 @@
-//! All nodes know the faults of each, the cluster acts on them, and one offline partition harms no other.
+//! Every node reports the faults of all nodes, the cluster reacts to them, and an offline partition affects no other.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn one_end_of_a_cut_link_leaves_the_service() {
         nodes
             .at
             .call(*node, "GET", "/v1/topics", &Value::Null)
-            .is_ok_and(|answer| answer.code() == "node-lease-expired")
+            .is_ok_and(|response| response.code() == "node-lease-expired")
     };
     let left = nodes.until("one node has left", || (1..=3).find(has_left)).unwrap();
     for node in others(left) {
@@ -159,8 +159,8 @@ fn the_last_of_two_coordinators_returns_no_older_commit() {
         Vec::from_iter((0..50).map(|partition| json!({"topic": "__consumer_offsets", "partition": partition})));
     must(&nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": partitions}));
     fault(&nodes, 1, "not-enough-replicas");
-    let answer = nodes.at.call(1, "GET", OFFSETS, &Value::Null).unwrap();
-    assert!(answer.status == 503 || answer.json()["offsets"][0]["next_offset"] == 2, "{}", answer.text());
+    let response = nodes.at.call(1, "GET", OFFSETS, &Value::Null).unwrap();
+    assert!(response.status == 503 || response.json()["offsets"][0]["next_offset"] == 2, "{}", response.text());
 }
 
 /// A heartbeat lists only the worst faults of its node.
@@ -270,7 +270,7 @@ fn health_names_silent_nodes_and_a_missing_controller() {
     let mut nodes = Nodes::running(3).unwrap();
     [2, 3].into_iter().for_each(|node| nodes.signal(node, Signal::STOP).unwrap());
     fault(&nodes, 1, "no-controller");
-    let names_both = || fault(&nodes, 1, "node-unresponsive")["detail"] == "it gets no answer from nodes 2, 3";
+    let names_both = || fault(&nodes, 1, "node-unresponsive")["detail"] == "this node gets no response from nodes 2, 3";
     nodes.until("health names both nodes", || names_both().then_some(())).unwrap();
     nodes.kill_all().unwrap();
 }

@@ -1,4 +1,4 @@
-//! Nodes and strangers that must not get into a cluster.
+//! Nodes and unauthorized peers that must be prevented from joining a cluster.
 
 use std::io::{Read, Write};
 
@@ -37,7 +37,12 @@ fn wrong_nodes_do_not_join() {
     let in_use = format!("node.id 2 is in use: another node with this id runs at {}", nodes.at.peer(2));
     let client = nodes.at.client(1);
     is_refused(&mut nodes, 7, ("node.id", "2"), &in_use);
-    is_refused(&mut nodes, 8, ("controller.quorum.bootstrap.servers", &client.to_string()), "this is no peer listener");
+    is_refused(
+        &mut nodes,
+        8,
+        ("controller.quorum.bootstrap.servers", &client.to_string()),
+        "this is not a peer listener",
+    );
 
     nodes.set(9, "controller.quorum.bootstrap.servers", "").start(9).unwrap();
     nodes.shows(9, "/readyz", |_| true).unwrap();
@@ -59,13 +64,13 @@ fn wrong_nodes_do_not_join() {
     is_refused(&mut nodes, 1, ("listeners", &alone), "has no peer listener");
 }
 
-/// Without a secret, only the founders join by themselves.
+/// Without a secret, only the initial voters join by themselves.
 #[test]
 fn without_a_secret_an_operator_adds_nodes() {
     let mut nodes = Nodes::new(2).unwrap();
     nodes.set_all("cluster.secret", "").start_all().unwrap();
     nodes.set(3, "cluster.secret", "").start(3).unwrap();
-    nodes.logs(3, "the node does not join by itself").unwrap();
+    nodes.logs(3, "the node does not join automatically").unwrap();
     assert_eq!(command(&nodes, 2, &format!("cluster add {}", nodes.at.peer(3))).0, 0);
     nodes.healthy().unwrap();
 }
@@ -94,12 +99,12 @@ fn strangers_are_turned_away() {
         (hello("one").host(host), 400, "Tidegate-Peer-Versions"),
         (hello("1-3").host(host), 200, ""),
     ] {
-        let answer = request.send(peer).unwrap();
+        let response = request.send(peer).unwrap();
         assert!(
-            answer.status == status && answer.text().contains(words),
+            response.status == status && response.text().contains(words),
             "{request:?}: {} {}",
-            answer.status,
-            answer.text()
+            response.status,
+            response.text()
         );
     }
     for second in ["/peer/proof", "/peer/call"] {

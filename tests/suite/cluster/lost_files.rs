@@ -198,8 +198,8 @@ fn a_lost_only_replica_does_not_begin_again() {
 
     for topic in TOPICS {
         let target = format!("/v1/topics/{topic}/partitions/0/records?timeout_ms=300");
-        let answer = nodes.at.call(3, "POST", &target, &json!({"records": [{"value": 1}]})).unwrap();
-        assert!(answer.status >= 500, "{topic}: {}", answer.text());
+        let response = nodes.at.call(3, "POST", &target, &json!({"records": [{"value": 1}]})).unwrap();
+        assert!(response.status >= 500, "{topic}: {}", response.text());
     }
     let has_fault = |cluster: &Value, topic: &str, code: &str| {
         cluster["health"]["faults"]

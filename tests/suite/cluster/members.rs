@@ -13,8 +13,8 @@ fn has_voters(nodes: &Nodes, node: u8, count: usize) -> Vec<Value> {
     cluster["voters"].as_array().unwrap().clone()
 }
 
-/// The founder loses its data directory under load. It neither founds another cluster nor votes, also not when its vote
-/// is the only one that is missing. After `cluster replace` it votes again and has all records.
+/// The initial voter loses its data directory under load. It neither bootstraps another cluster nor votes, also not
+/// when its vote is the only one that is missing. After `cluster replace` it votes again and has all records.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_replaced() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -61,7 +61,7 @@ fn two_wiped_voters_refuse_to_form_a_cluster() {
         nodes.wipe(node).unwrap();
     }
     let says = |nodes: &Nodes, node, words: &str| {
-        let has_words = |answer: &http::Answer| answer.status == 503 && answer.text().contains(words);
+        let has_words = |response: &http::Answer| response.status == 503 && response.text().contains(words);
         nodes.until(words, || nodes.at.call(node, "GET", "/v1/cluster", &Value::Null).ok().filter(has_words)).unwrap();
     };
     [1, 2].into_iter().try_for_each(|node| nodes.start(node)).unwrap();
@@ -79,7 +79,7 @@ fn two_wiped_voters_refuse_to_form_a_cluster() {
         says(&nodes, node, "cannot form without a majority of the voters with their data directories");
     }
     says(&nodes, 3, &format!("node 1 at {} has an empty metadata store", nodes.at.peer(1)));
-    assert_eq!(nodes.log(1).matches("has founded the cluster").count(), 1);
+    assert_eq!(nodes.log(1).matches("bootstrapped the cluster").count(), 1);
 }
 
 /// A single node with data grows to three voters, by `cluster add` and by the secret, then to five, and shrinks again.

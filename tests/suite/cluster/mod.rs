@@ -1,4 +1,4 @@
-//! Clusters of real processes: failovers, and what the tests of their other subjects share.
+//! Failover tests on clusters of real processes, and the helpers that all cluster tests share.
 
 mod any_node;
 mod damage;
@@ -30,9 +30,9 @@ use tidegate_tests::process;
 /// Sends a request, and again while the cluster has no controller: a busy machine can cause an election at any time.
 #[track_caller]
 fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Answer {
-    let is_decided = |answer: &Answer| {
+    let is_decided = |response: &Answer| {
         !["leader-unavailable", "metadata-unavailable", "node-lease-expired", "starting"]
-            .contains(&answer.code().as_str())
+            .contains(&response.code().as_str())
     };
     nodes.until(target, || nodes.at.call(node, method, target, body).ok().filter(is_decided)).unwrap()
 }
@@ -40,16 +40,16 @@ fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> An
 /// As [`call`], for a request that must succeed.
 #[track_caller]
 fn must(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Value {
-    let answer = call(nodes, node, method, target, body);
-    assert!(answer.status < 300, "{method} {target}: {}", answer.text());
-    answer.json()
+    let response = call(nodes, node, method, target, body);
+    assert!(response.status < 300, "{method} {target}: {}", response.text());
+    response.json()
 }
 
 /// Runs a command against a node, and again while the cluster has no controller. Returns the exit code and all output.
 fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
     let server = format!("http://{}", nodes.at.client(node));
     let arguments: Vec<_> = words.split(' ').chain(["--server", &server]).collect();
-    // A command prints this line if an election delays the answer.
+    // A command prints this line if an election delays the response.
     let waiting = format!("still waiting for {server}");
     let run = || {
         process::run(&arguments)
@@ -59,7 +59,7 @@ fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
     nodes
         .until(words, || {
             run().filter(|(_, said)| {
-                !["no controller that", "did not answer", "(node-lease-expired)"]
+                !["no controller that", "did not respond", "quorum did not complete", "(node-lease-expired)"]
                     .iter()
                     .any(|words| said.contains(words))
             })
@@ -73,7 +73,7 @@ fn write(nodes: &Nodes, node: u8, topic: &str, value: &Value) {
     let target = format!("/v1/topics/{topic}/partitions/0/records");
     let body = json!({"records": [{"value": value}]});
     let write = || nodes.at.call(load::leader(nodes.at, node, topic, 0)?, "POST", &target, &body).ok();
-    nodes.until(&target, || write().filter(|answer| answer.status == 200)).unwrap();
+    nodes.until(&target, || write().filter(|response| response.status == 200)).unwrap();
 }
 
 /// The values of partition 0. A write that was repeated counts once.
@@ -177,7 +177,8 @@ fn all_nodes_are_killed_and_started_in_every_order() {
         // If one died earlier and was fenced, it could not start with only one other.
         nodes.kill_all().unwrap();
         nodes.start(first).unwrap();
-        let is_waiting = |answer: &Answer| answer.code() == "starting" && answer.text().contains("without a majority");
+        let is_waiting =
+            |response: &Answer| response.code() == "starting" && response.text().contains("without a majority");
         nodes
             .until("one node alone waits", || {
                 nodes.at.call(first, "GET", "/readyz", &Value::Null).ok().filter(is_waiting)

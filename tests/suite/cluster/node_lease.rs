@@ -1,4 +1,4 @@
-//! A node answers only while the voters confirm it. Slow disks and elections do not take that from it.
+//! A node serves requests only while the voters renew its lease. Slow disks and elections do not make the lease expire.
 
 use std::time::{Duration, Instant};
 
@@ -48,8 +48,8 @@ fn a_node_that_is_cut_off_answers_nothing_from_the_past() {
         ("GET", "/readyz", &Value::Null),
         ("POST", &format!("{RECORDS}?acks=leader"), &record),
     ] {
-        let answer = at.call(isolated, method, target, body).unwrap();
-        assert_eq!((answer.status, answer.code().as_str()), (503, "node-lease-expired"), "{target}");
+        let response = at.call(isolated, method, target, body).unwrap();
+        assert_eq!((response.status, response.code().as_str()), (503, "node-lease-expired"), "{target}");
     }
     for target in ["/livez", "/metrics", "/v1/cluster/quorum", "/openapi.json"] {
         assert_eq!(at.call(isolated, "GET", target, &Value::Null).unwrap().status, 200, "{target}");
@@ -90,9 +90,9 @@ fn a_revoked_key_works_on_no_node() {
     nodes.network(|network| network.cut(controller, fenced)).unwrap();
     let admin = Caller { address: nodes.at.client(other), ..admin };
     let revoke = || admin.call("DELETE", &format!("/v1/security/tokens/{}", key["id"].as_str()?), &Value::Null).ok();
-    nodes.until("the key is revoked", || revoke().filter(|answer| answer.status < 500)).unwrap();
+    nodes.until("the key is revoked", || revoke().filter(|response| response.status < 500)).unwrap();
     let refused =
-        || thief.call("GET", "/v1/topics", &Value::Null).ok().filter(|answer| [401, 503].contains(&answer.status));
+        || thief.call("GET", "/v1/topics", &Value::Null).ok().filter(|response| [401, 503].contains(&response.status));
     nodes.until("the key is refused", refused).unwrap();
 }
 

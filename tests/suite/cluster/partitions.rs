@@ -28,9 +28,9 @@ fn reassign(nodes: &Nodes, topic: &str, replicas: &[&[u8]], throttle: Option<u64
     if let Some(throttle) = throttle {
         body["throttle_bytes_per_second"] = throttle.into();
     }
-    let answer = call(nodes, 1, "POST", "/v1/reassignments", &body);
-    assert_eq!(answer.status, 202, "{}", answer.text());
-    format!("/v1/{}", answer.header("location").unwrap())
+    let response = call(nodes, 1, "POST", "/v1/reassignments", &body);
+    assert_eq!(response.status, 202, "{}", response.text());
+    format!("/v1/{}", response.header("location").unwrap())
 }
 
 /// Creates `t` with one partition on these replicas, the first of them leading.
@@ -88,7 +88,7 @@ fn leaders_move_and_return() {
     write(&nodes, 1, "t", &json!(1));
     nodes.signal(3, Signal::TERM).unwrap();
     assert!(nodes.ended(3).unwrap().success());
-    for warning in ["no controller has moved", "before all its partitions are handed over"] {
+    for warning in ["no controller responded in time;", "before all partitions are handed over"] {
         assert!(!nodes.log(3).contains(warning), "{}", nodes.log(3));
     }
     has(&nodes, 1, Some(2), &[2, 1]);

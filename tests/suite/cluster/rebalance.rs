@@ -1,4 +1,4 @@
-//! Nodes come and go with one command, and leaders return after a restart.
+//! Adding or removing a node takes one command, and leadership returns to a node after it restarts.
 
 use rustix::process::Signal;
 use serde_json::{Value, json};

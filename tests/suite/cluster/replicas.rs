@@ -33,10 +33,10 @@ fn followers_get_files_and_serve_their_rack() {
     let follower = leader % 3 + 1;
     for (rack, preferred) in [(follower, Some(follower)), (leader, Some(leader)), (9, None)] {
         for form in ["records", "batches"] {
-            let answer =
+            let response =
                 call(&nodes, leader, "GET", &format!("/v1/topics/t/partitions/0/{form}?rack=r{rack}"), &Value::Null);
             assert_eq!(
-                (answer.status, answer.header("preferred-replica").map(|node| node.parse().unwrap())),
+                (response.status, response.header("preferred-replica").map(|node| node.parse().unwrap())),
                 (200, preferred)
             );
         }

@@ -1,4 +1,4 @@
-//! The drill: a cluster with accounts is backed up under load, destroyed, and restored into a new one.
+//! Disaster recovery: a cluster with accounts is backed up under load, destroyed, and restored into a new cluster.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -29,7 +29,7 @@ impl Member {
     /// Polls once, or joins if the group does not know the member. A group without offsets would begin at the end.
     fn step(&mut self) {
         let path = format!("/v1/groups/{}/members/m", self.group);
-        let answer = match &self.cursor {
+        let response = match &self.cursor {
             Value::Null => self.caller.call("PUT", &path, &json!({"topics": ["t"]})),
             cursor => self.caller.call(
                 "POST",
@@ -37,10 +37,10 @@ impl Member {
                 &json!({"cursor": cursor, "max_records": self.pace, "max_wait_ms": 0}),
             ),
         };
-        let answer = answer.unwrap();
-        if answer.status < 500 {
-            self.seen.extend(events(&answer.json()));
-            self.cursor = answer.json()["cursor"].take();
+        let response = response.unwrap();
+        if response.status < 500 {
+            self.seen.extend(events(&response.json()));
+            self.cursor = response.json()["cursor"].take();
         }
     }
 }

@@ -11,7 +11,7 @@ fn until_readyz_says(nodes: &Nodes, node: u8, words: &str) {
     nodes.until(words, says).unwrap();
 }
 
-/// The voter that was away has no later stamp of the copied one, so it cannot tell that the copy is old.
+/// The voter that was away has no later store generation for the copied voter, so it cannot tell that the copy is old.
 #[test]
 fn a_copy_and_a_voter_that_was_away_wait_for_the_third() {
     let mut nodes = Nodes::new(3).unwrap();

@@ -1,4 +1,4 @@
-//! All nodes show the same figures of the cluster.
+//! All nodes report the same cluster statistics.
 
 use serde_json::{Value, json};
 use tidegate_tests::nodes::Nodes;

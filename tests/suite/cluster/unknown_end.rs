@@ -1,5 +1,5 @@
-//! A new leader below `min.insync.replicas` serves the records below its high watermark, and does not name that offset
-//! as the end.
+//! A new leader with fewer than `min.insync.replicas` in-sync replicas serves the records below its high watermark, but
+//! does not report that offset as the end of the partition.
 
 use std::fs;
 use std::path::Path;

@@ -79,8 +79,8 @@ fn accept_is_ignored() {
             "text/plain;q=0.1",
             "application/xml",
         ] {
-            let answer = send(Request::get(&format!("/v1/topics/t/partitions/0/{path}")).header("accept", accept));
-            assert_eq!(answer.status, 200, "{path} as {accept}: {}", answer.text());
+            let response = send(Request::get(&format!("/v1/topics/t/partitions/0/{path}")).header("accept", accept));
+            assert_eq!(response.status, 200, "{path} as {accept}: {}", response.text());
         }
     }
 }

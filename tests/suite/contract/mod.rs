@@ -66,7 +66,7 @@ fn the_copy_is_current_and_valid() {
     let made = python(&["downconvert.py", "openapi.json"]);
     assert!(made.status.success(), "{}", said(&made));
     let committed = std::fs::read(root().join("openapi/openapi-3.0.3.json")).unwrap();
-    assert!(made.stdout == committed, "openapi/openapi-3.0.3.json is out of date: `make openapi` writes it anew");
+    assert!(made.stdout == committed, "openapi/openapi-3.0.3.json is out of date: `make openapi` regenerates it");
     let valid = python(&["-m", "openapi_spec_validator", "openapi.json", "openapi-3.0.3.json"]);
     assert!(valid.status.success(), "{}", said(&valid));
 }

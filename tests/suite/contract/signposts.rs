@@ -1,4 +1,4 @@
-//! Frequent mistakes of new users: the response names the right request.
+//! For common beginner mistakes, the error response suggests the correct request.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ fn problems_name_the_right_request() {
         (records(r#"{"value":1}"#), r#"; wrap it: {"records":[…]}"#),
         (records(r#"{"key":"k","value":{"a":1}}"#), r#"; wrap it: {"records":[…]}"#),
         (records(r#"[{"value":1}]"#), r#"; wrap it: {"records":[…]}"#),
-        (records("{\"value\":1}\n{\"value\":2}\n"), "one record a line to POST /v1/topics/t/records/stream"),
+        (records("{\"value\":1}\n{\"value\":2}\n"), "one record per line to POST /v1/topics/t/records/stream"),
         (records("{records:[{value:1}]}"), "put single quotes around the body"),
         (
             records(r#"{"temperature":21}"#),
@@ -40,13 +40,13 @@ fn problems_name_the_right_request() {
         ),
         (
             Request::get("/v1/topics/t/records"),
-            "the path takes POST; records are read by partition: GET /v1/topics/t/partitions/0/records?offset=0",
+            "this path accepts only POST; records are read by partition: GET /v1/topics/t/partitions/0/records?offset=0",
         ),
         (Request::json("/v1/topics/t", "{}"), "POST /v1/topics/t/records writes records"),
         (Request::get("/v1/topics/t/partitions/0"), "GET /v1/topics/t/partitions/0/records?offset=0 reads it"),
         (Request::get("/v1/topics/t/"), "leave out the slash at the end: /v1/topics/t"),
-        (Request::get("/topics/t"), "the path takes POST; GET /v1/topics/t describes it"),
-        (Request::get("/topics/t/records"), "it is /v1/topics/t/records"),
+        (Request::get("/topics/t"), "this path accepts only POST; GET /v1/topics/t describes it"),
+        (Request::get("/topics/t/records"), "use /v1/topics/t/records"),
         (Request::get("/consumers/g/instances/i/records"), "joins a consumer group"),
         (Request::get("/v1/nope"), "/docs/ describes them"),
         (Request::json("/v1/topics/t/records/stream", "{}"), "goes to POST /v1/topics/t/records"),
@@ -58,17 +58,17 @@ fn problems_name_the_right_request() {
             "line 2, column 1: an object is expected here; lines of text are sent with",
         ),
         (lines("{\"value\":1}\n{\"valeu\":2}\n"), "line 2, column 10: there is no such field"),
-        (lines("{\"value\":1}\n{\"value\":2,\"text\":\"\"}\n"), "line 2: a record has exactly one of"),
+        (lines("{\"value\":1}\n{\"value\":2,\"text\":\"\"}\n"), "line 2: a record must have exactly one of"),
     ];
     for (request, words) in rows {
-        let answer = request.send(node.address()).unwrap();
-        let problem = answer.json();
+        let response = request.send(node.address()).unwrap();
+        let problem = response.json();
         let detail = problem["detail"].as_str().unwrap_or_default();
-        assert!(answer.status >= 400 && detail.contains(words), "{words}\n{}", answer.text());
-        if answer.status == 405 {
-            let named = detail.strip_prefix("the path takes ").and_then(|rest| rest.split(';').next()).unwrap();
+        assert!(response.status >= 400 && detail.contains(words), "{words}\n{}", response.text());
+        if response.status == 405 {
+            let named = detail.strip_prefix("this path accepts only ").and_then(|rest| rest.split(';').next()).unwrap();
             let named: BTreeSet<_> = named.split(", ").collect();
-            let allowed = answer.header("allow").unwrap();
+            let allowed = response.header("allow").unwrap();
             assert_eq!(named, allowed.split(',').filter(|method| *method != "HEAD").collect(), "{detail}");
         }
     }

@@ -1,4 +1,4 @@
-//! Health checks of load balancers and probes, as they send them if only the address or the path is configured.
+//! The health checks that load balancers and probes send when only an address or a path is configured.
 
 use tidegate_tests::http;
 use tidegate_tests::nodes::Nodes;
@@ -107,7 +107,7 @@ fn health_checks_pass_without_configuration() {
         (starting, "readyz", 503),
         (starting, "", 503),
     ] {
-        let answer = runtime.block_on(client.get(format!("http://{address}/{path}")).send()).unwrap();
-        assert_eq!(answer.status(), status, "/{path}");
+        let response = runtime.block_on(client.get(format!("http://{address}/{path}")).send()).unwrap();
+        assert_eq!(response.status(), status, "/{path}");
     }
 }

@@ -88,7 +88,9 @@ fn write(nodes: &Nodes, value: &str) {
     let request = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string());
     let request = nodes.at.signed(request.header("idempotency-key", value));
     nodes
-        .until("the record is written", || request.send(nodes.at.client(2)).ok().filter(|answer| answer.status == 200))
+        .until("the record is written", || {
+            request.send(nodes.at.client(2)).ok().filter(|response| response.status == 200)
+        })
         .unwrap();
 }
 

@@ -142,8 +142,8 @@ fn use_through(proxy: &Proxy, node: SocketAddr, folder: &Path) {
     assert!(http::get(node, &after(LINES + 1)).unwrap().text().contains("first"));
     body.write_all(b"second\n").unwrap();
     drop(body);
-    let answer: serde_json::Value = serde_json::from_slice(&done(stream)).unwrap();
-    assert_eq!(answer["committed_records"], 2, "{answer}");
+    let response: serde_json::Value = serde_json::from_slice(&done(stream)).unwrap();
+    assert_eq!(response["committed_records"], 2, "{response}");
 }
 
 /// Starts nginx in front of `node`, with its files in `folder`.

@@ -49,9 +49,9 @@ async fn produce(client: &Client, range: std::ops::Range<u64>) -> u64 {
 }
 
 fn page(node: &Process, what: &str) -> serde_json::Value {
-    let answer = http::get(node.address(), &format!("/v1/topics/t/partitions/0/records?{what}")).unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.json()
+    let response = http::get(node.address(), &format!("/v1/topics/t/partitions/0/records?{what}")).unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.json()
 }
 
 /// The latest value of each key for a reader from the start to `end`, and the number of records that it read.
@@ -134,8 +134,8 @@ async fn compaction_keeps_latest_values() {
     assert_eq!(found, expected(RECORDS));
     assert!(count < RECORDS / 4, "{count} records are left");
     for (what, status) in [("records/0", 404), ("records/1999", 200), ("records?at=earliest", 200)] {
-        let answer = http::get(node.address(), &format!("/v1/topics/t/partitions/0/{what}")).unwrap();
-        assert_eq!(answer.status, status, "{what}: {}", answer.text());
+        let response = http::get(node.address(), &format!("/v1/topics/t/partitions/0/{what}")).unwrap();
+        assert_eq!(response.status, status, "{what}: {}", response.text());
     }
     let stored = http::get(node.address(), "/v1/topics/t/partitions/0/batches?offset=0").unwrap();
     let last = StoredBatches::new(stored.body.clone().into()).last().unwrap().unwrap();

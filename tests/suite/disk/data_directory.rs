@@ -1,5 +1,4 @@
-//! The data directory as a whole: one of a development build, one with foreign files, one without metadata, and the
-//! modes of its files.
+//! Data directories from a development build, with unrelated files, or without metadata, and their file permissions.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -43,9 +42,9 @@ fn records(node: &Process, topic: &str) -> Vec<Vec<(Value, Value)>> {
 }
 
 fn describe(node: &Process, topic: &str) -> Value {
-    let answer = http::get(node.address(), &format!("/v1/topics/{topic}")).unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.json()
+    let response = http::get(node.address(), &format!("/v1/topics/{topic}")).unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.json()
 }
 
 /// A path and all files and directories below it.
@@ -162,7 +161,7 @@ fn lost_metadata_is_restored() {
     let repair =
         |arguments: &[&str]| process::run(&[&["log", "repair", "--metadata", root], arguments].concat()).unwrap();
     let (code, _, err) = repair(&["--yes"]);
-    assert!(code == Some(1) && err.contains("its metadata/ is there"), "{err}");
+    assert!(code == Some(1) && err.contains("metadata/ already exists"), "{err}");
     std::fs::remove_dir_all(data.path().join("metadata")).unwrap();
     for verb in ["verify", "repair"] {
         let (code, _, err) = process::run(&["log", verb, root]).unwrap();

@@ -1,4 +1,4 @@
-//! Deleted records leave the disks of all replicas, also if nothing more is written.
+//! Deleted records are erased from the disks of all replicas, even if nothing more is written.
 
 use std::fs;
 use std::path::Path;

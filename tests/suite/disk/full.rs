@@ -57,10 +57,10 @@ fn produce(node: &Process, topic: &str, n: u64) -> Result<u64, (u16, String)> {
         &format!("/v1/topics/{topic}/partitions/0/records"),
         json!({"records": [{"text": value}]}).to_string(),
     );
-    let answer = request.send(node.address()).unwrap();
-    match answer.status {
-        200 => Ok(answer.json()["results"][0]["offset"].as_u64().unwrap()),
-        status => Err((status, answer.json()["code"].as_str().unwrap_or_default().to_owned())),
+    let response = request.send(node.address()).unwrap();
+    match response.status {
+        200 => Ok(response.json()["results"][0]["offset"].as_u64().unwrap()),
+        status => Err((status, response.json()["code"].as_str().unwrap_or_default().to_owned())),
     }
 }
 

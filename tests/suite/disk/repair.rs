@@ -24,13 +24,13 @@ async fn fill(node: &Process, topic: &str) {
 
 /// The values of a topic, or the code of the problem.
 fn read(node: &Process, topic: &str) -> Result<Vec<String>, String> {
-    let answer =
+    let response =
         http::get(node.address(), &format!("/v1/topics/{topic}/partitions/0/records?at=earliest&max_records=1000"))
             .unwrap();
-    if answer.status != 200 {
-        return Err(answer.code());
+    if response.status != 200 {
+        return Err(response.code());
     }
-    Ok(answer.json()["records"]
+    Ok(response.json()["records"]
         .as_array()
         .unwrap()
         .iter()
@@ -75,7 +75,7 @@ async fn damaged_files_are_repaired() {
     fill(&node, "rotten").await;
     fill(&node, "fresh").await;
     node.kill().unwrap();
-    crate::groups::starts::empty_journal(data); // A start would mend the segment from it.
+    crate::groups::starts::empty_journal(data); // A start would repair the segment from it.
 
     // The middle of the value of record 25.
     let path = first_log(data, "rotten");
@@ -86,7 +86,7 @@ async fn damaged_files_are_repaired() {
 
     let node = Process::start(data).unwrap();
     assert_eq!(read(&node, "rotten"), Err("corrupt-log".to_owned()));
-    assert!(node.prints("no torn write") && node.output().contains("rotten-0"), "{}", node.output());
+    assert!(node.prints("not a torn write") && node.output().contains("rotten-0"), "{}", node.output());
     assert_eq!(read(&node, "fresh"), Ok(values(0..RECORDS)), "the others serve");
     let (code, out, err) = log(&["repair", root, "--yes"]);
     assert_eq!((code, out.as_str()), (Some(1), ""));
@@ -106,7 +106,7 @@ async fn damaged_files_are_repaired() {
     let (code, out, err) = log(&["repair", root]);
     assert_eq!((code, err.trim()), (Some(1), "nothing was changed; confirm with --yes"));
     assert!(
-        out.contains(&format!("would cut {} at byte {position}", path.display()))
+        out.contains(&format!("would truncate {} at byte {position}", path.display()))
             && out.contains("offsets from 25 to 39 would be lost"),
         "{out}"
     );

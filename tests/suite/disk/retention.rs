@@ -37,8 +37,13 @@ fn produce(node: &Process, first: u64, timestamp: Option<i64>) {
     };
     let records: Vec<_> = (first..first + 3).map(record).collect();
     let request = Request::json("/v1/topics/t/partitions/0/records", json!({"records": records}).to_string());
-    let answer = request.send(node.address()).unwrap();
-    assert_eq!((answer.status, &answer.json()["results"][0]["offset"]), (200, &json!(first)), "{}", answer.text());
+    let response = request.send(node.address()).unwrap();
+    assert_eq!(
+        (response.status, &response.json()["results"][0]["offset"]),
+        (200, &json!(first)),
+        "{}",
+        response.text()
+    );
 }
 
 fn earliest(address: SocketAddr) -> u64 {
@@ -68,9 +73,14 @@ fn assert_gone(node: &Process, start: u64) {
         format!("batches?offset={}", start - 1),
         format!("records/{}", start - 1),
     ] {
-        let answer = get(node, &gone);
-        let problem = answer.json();
-        assert_eq!((answer.status, answer.code().as_str()), (416, "offset-out-of-range"), "{gone}: {}", answer.text());
+        let response = get(node, &gone);
+        let problem = response.json();
+        assert_eq!(
+            (response.status, response.code().as_str()),
+            (416, "offset-out-of-range"),
+            "{gone}: {}",
+            response.text()
+        );
         // Retention may delete more meanwhile.
         assert_eq!(
             (&problem["reason"], problem["earliest_offset"].as_u64() >= Some(start)),
@@ -146,8 +156,8 @@ fn old_segments_are_deleted() {
     let change = |value: &str| {
         change.clone().body(json!({"config": {"retention.ms": value}}).to_string()).send(node.address()).unwrap()
     };
-    let answer = change("86400000");
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = change("86400000");
+    assert_eq!(response.status, 200, "{}", response.text());
     node.until("the first segment goes", || earliest(node.address()) == 9 && files(data.path()).0 == [9, 18, 27]);
     assert_gone(&node, 9);
     assert_eq!(get(&node, "records/9").status, 200);
@@ -181,19 +191,19 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
     let mut next = 0;
     loop {
         let last = is_last.load(Ordering::Acquire);
-        let answer =
+        let response =
             http::get(address, &format!("/v1/topics/t/partitions/0/records?offset={next}&max_bytes=1000000")).unwrap();
-        if answer.status == 416 {
-            let problem = answer.json();
-            assert_eq!((answer.code().as_str(), &problem["reason"]), ("offset-out-of-range", &json!("trimmed")));
+        if response.status == 416 {
+            let problem = response.json();
+            assert_eq!((response.code().as_str(), &problem["reason"]), ("offset-out-of-range", &json!("trimmed")));
             let earliest = problem["earliest_offset"].as_u64().unwrap();
             assert!(earliest > next, "{problem}");
             next = earliest;
             resets += 1;
             continue;
         }
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        let page = answer.json();
+        assert_eq!(response.status, 200, "{}", response.text());
+        let page = response.json();
         for record in page["records"].as_array().unwrap() {
             assert_eq!(record["offset"], next, "no gap");
             assert_eq!(record["text"].as_str().unwrap().parse::<u64>().unwrap(), next);

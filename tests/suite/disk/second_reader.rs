@@ -31,8 +31,8 @@ fn produce(address: SocketAddr, from: u64) {
                 .header("producer-seq", (request / 3 * 10).to_string()),
             _ => plain,
         };
-        let answer = request.send(address).unwrap();
-        assert_eq!((answer.status, answer.header("producer-duplicate")), (200, None), "{}", answer.text());
+        let response = request.send(address).unwrap();
+        assert_eq!((response.status, response.header("producer-duplicate")), (200, None), "{}", response.text());
     }
 }
 

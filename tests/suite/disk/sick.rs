@@ -15,10 +15,10 @@ use crate::topic::create_topic;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn produce(node: &Process, value: &str) -> (u16, Value) {
-    let answer = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string())
+    let response = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string())
         .send(node.address())
         .unwrap();
-    (answer.status, answer.json())
+    (response.status, response.json())
 }
 
 fn get(node: &Process, path: &str) -> Value {

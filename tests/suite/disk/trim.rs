@@ -35,9 +35,9 @@ fn readable(node: &Process) -> Vec<u64> {
     let mut offsets = Vec::new();
     let mut position = "at=earliest".to_owned();
     loop {
-        let answer = get(node, &format!("records?{position}&max_bytes=67108864"));
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        let page = answer.json();
+        let response = get(node, &format!("records?{position}&max_bytes=67108864"));
+        assert_eq!(response.status, 200, "{}", response.text());
+        let page = response.json();
         for record in page["records"].as_array().unwrap() {
             let offset = record["offset"].as_u64().unwrap();
             assert_eq!(record["text"].as_str().unwrap().parse::<u64>().unwrap(), offset);
@@ -72,9 +72,14 @@ fn assert_begins_at(node: &Process, start: u64) {
         format!("batches?offset={}", start - 1),
         format!("records/{}", start - 1),
     ] {
-        let answer = get(node, &gone);
-        let problem = answer.json();
-        assert_eq!((answer.status, answer.code().as_str()), (416, "offset-out-of-range"), "{gone}: {}", answer.text());
+        let response = get(node, &gone);
+        let problem = response.json();
+        assert_eq!(
+            (response.status, response.code().as_str()),
+            (416, "offset-out-of-range"),
+            "{gone}: {}",
+            response.text()
+        );
         assert_eq!((&problem["reason"], &problem["earliest_offset"]), (&"trimmed".into(), &start.into()), "{gone}");
     }
     assert_eq!(

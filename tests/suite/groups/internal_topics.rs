@@ -48,8 +48,8 @@ fn clients_cannot_change_internal_topics() {
         Request::json("/v1/topics", r#"{"name":"__tidegate_mine"}"#),
     ];
     for request in requests {
-        let answer = request.send(node.address()).unwrap();
-        assert_eq!(answer.status, 422, "{request:?}: {}", answer.text());
+        let response = request.send(node.address()).unwrap();
+        assert_eq!(response.status, 422, "{request:?}: {}", response.text());
     }
     assert_eq!(read().body, before.body, "nothing was written");
     let described = http::get(node.address(), topic).unwrap().json();

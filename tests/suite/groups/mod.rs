@@ -25,40 +25,40 @@ pub(crate) struct Member<'n> {
 impl<'n> Member<'n> {
     pub(crate) fn join(node: &'n Process, group: &str, name: &str, subscription: &Value) -> Self {
         let path = format!("/v1/groups/{group}/members/{name}");
-        let answer =
+        let response =
             Request::new("PUT", &path).header("content-type", "application/json").body(subscription.to_string());
-        let answer = answer.send(node.address()).unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        Self { node, path, cursor: answer.json()["cursor"].as_str().unwrap().to_owned() }
+        let response = response.send(node.address()).unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
+        Self { node, path, cursor: response.json()["cursor"].as_str().unwrap().to_owned() }
     }
 
-    /// Polls without keeping the answer, as if it was lost.
+    /// Polls without keeping the response, as if it was lost.
     pub(crate) fn lost_poll(&self, max_wait_ms: u64) -> Answer {
         let body = json!({"cursor": self.cursor, "max_wait_ms": max_wait_ms});
         Request::json(&format!("{}/poll", self.path), body.to_string()).send(self.node.address()).unwrap()
     }
 
     pub(crate) fn poll(&mut self, max_wait_ms: u64) -> Value {
-        let answer = self.lost_poll(max_wait_ms);
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        let answer = answer.json();
-        self.cursor = answer["cursor"].as_str().unwrap().to_owned();
-        answer
+        let response = self.lost_poll(max_wait_ms);
+        assert_eq!(response.status, 200, "{}", response.text());
+        let response = response.json();
+        self.cursor = response["cursor"].as_str().unwrap().to_owned();
+        response
     }
 
     pub(crate) fn leave(&self) {
-        let answer =
+        let response =
             Request::new("DELETE", &format!("{}?cursor={}", self.path, self.cursor)).send(self.node.address()).unwrap();
-        assert_eq!(answer.status, 204, "{}", answer.text());
+        assert_eq!(response.status, 204, "{}", response.text());
     }
 }
 
-pub(crate) fn partitions(answer: &Value) -> BTreeSet<u64> {
-    answer["assignment"].as_array().unwrap().iter().map(|at| at["partition"].as_u64().unwrap()).collect()
+pub(crate) fn partitions(response: &Value) -> BTreeSet<u64> {
+    response["assignment"].as_array().unwrap().iter().map(|at| at["partition"].as_u64().unwrap()).collect()
 }
 
-pub(crate) fn texts(answer: &Value) -> Vec<String> {
-    answer["records"].as_array().unwrap().iter().map(|record| record["text"].as_str().unwrap().to_owned()).collect()
+pub(crate) fn texts(response: &Value) -> Vec<String> {
+    response["records"].as_array().unwrap().iter().map(|record| record["text"].as_str().unwrap().to_owned()).collect()
 }
 
 async fn produce(client: &Client, from: u32, to: u32) {
@@ -82,14 +82,14 @@ async fn members_share_a_topic() {
     let subscription = json!({"topics": ["orders"], "offset_reset": "earliest"});
     let mut first = Member::join(&node, "billing", "a", &subscription);
     let lost = first.lost_poll(0).json();
-    let answer = first.poll(0);
+    let response = first.poll(0);
     assert_eq!(
         (texts(&lost), lost["cursor"].clone()),
-        (texts(&answer), answer["cursor"].clone()),
+        (texts(&response), response["cursor"].clone()),
         "a repeated poll has the same answer"
     );
-    assert_eq!(partitions(&answer), BTreeSet::from([0, 1, 2, 3]));
-    seen.extend(texts(&answer));
+    assert_eq!(partitions(&response), BTreeSet::from([0, 1, 2, 3]));
+    seen.extend(texts(&response));
 
     // The first member gives up two partitions at its next call, and confirms it with the one after that.
     let mut second = Member::join(&node, "billing", "b", &subscription);
@@ -117,8 +117,8 @@ async fn members_share_a_topic() {
     let mut first = Member { node: &node, path, cursor };
     produce(&client, 80, 120).await;
     while seen.len() < 120 {
-        let answer = first.poll(25_000);
-        seen.extend(texts(&answer));
+        let response = first.poll(25_000);
+        seen.extend(texts(&response));
     }
     let expected: BTreeSet<String> = (0..120).map(|number: u32| number.to_string()).collect();
     assert_eq!((seen.len(), seen.into_iter().collect::<BTreeSet<_>>()), (120, expected), "each record once");

@@ -1,4 +1,4 @@
-//! Members that repeat requests, claim the same name, or come back too late.
+//! Group members that retry requests, claim the same name, or return too late.
 
 use std::collections::BTreeSet;
 
@@ -25,10 +25,10 @@ fn node(records: std::ops::Range<u32>) -> (tempfile::TempDir, Process) {
 fn produce(node: &Process, records: std::ops::Range<u32>) {
     let records: Vec<Value> =
         records.map(|number| json!({"partition": number % 2, "text": number.to_string()})).collect();
-    let answer = Request::json(&format!("{TOPIC}/records"), json!({"records": records}).to_string())
+    let response = Request::json(&format!("{TOPIC}/records"), json!({"records": records}).to_string())
         .send(node.address())
         .unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    assert_eq!(response.status, 200, "{}", response.text());
 }
 
 fn committed(node: &Process, group: &str) -> Vec<Value> {
@@ -36,16 +36,16 @@ fn committed(node: &Process, group: &str) -> Vec<Value> {
     group["partitions"].as_array().unwrap().iter().map(|partition| partition["next_offset"].clone()).collect()
 }
 
-/// Sends a request twice, as if the first answer was lost. Both answers are the same.
+/// Sends a request twice, as if the first response was lost. Both responses are the same.
 fn twice(send: impl Fn() -> Answer) -> Value {
     let lost = send();
-    let answer = send();
-    assert_eq!((lost.status, lost.text()), (answer.status, answer.text()));
-    assert!(answer.status < 300, "{}", answer.text());
-    answer.json()
+    let response = send();
+    assert_eq!((lost.status, lost.text()), (response.status, response.text()));
+    assert!(response.status < 300, "{}", response.text());
+    response.json()
 }
 
-/// An answer can be lost at each step of a membership. The repeated request returns the same partitions and records,
+/// A response can be lost at each step of a membership. The repeated request returns the same partitions and records,
 /// and a partition is passed on only when its member has seen that it lost it.
 #[test]
 fn requests_can_be_repeated() {
@@ -53,7 +53,7 @@ fn requests_can_be_repeated() {
     let subscription = json!({"topics": ["orders"], "offset_reset": "earliest"});
     let lost = Member::join(&node, "g", "a", &subscription);
     let mut first = Member::join(&node, "g", "a", &subscription);
-    // The two may be different clients, so the answers differ in their epochs.
+    // The two may be different clients, so the responses differ in their epochs.
     assert_eq!((lost.lost_poll(0).status, texts(&first.lost_poll(0).json()).len()), (409, 6));
 
     let send = |member: &Member<'_>, call: &str, body: &Value| {
@@ -172,11 +172,11 @@ fn heartbeats_leave_the_cursor_of_a_waiting_poll_valid() {
     let subscription = json!({"topics": ["orders"], "offset_reset": "earliest"});
     let mut member = Member::join(&node, "g", "a", &subscription);
     let heartbeat = |cursor: &str| {
-        let answer = Request::json("/v1/groups/g/members/a/heartbeat", json!({"cursor": cursor}).to_string())
+        let response = Request::json("/v1/groups/g/members/a/heartbeat", json!({"cursor": cursor}).to_string())
             .send(node.address())
             .unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        answer.json()["cursor"].as_str().unwrap().to_owned()
+        assert_eq!(response.status, 200, "{}", response.text());
+        response.json()["cursor"].as_str().unwrap().to_owned()
     };
     let mut cursor = member.cursor.clone();
     for name in ["b", "c", "d"] {
@@ -233,8 +233,8 @@ fn members_learn_what_they_have() {
     let first = Member::join(&node, "g", "a", &json!({"topics": ["orders"], "assignor": "uniform"}));
     let second = Member::join(&node, "g", "b", &json!({"topics": ["orders"], "assignor": "sticky"}));
     let seek = json!({"cursor": second.cursor, "max_wait_ms": 0, "seek": [{"topic": "orders", "partition": 1, "next_offset": 0}]});
-    let answer = Request::json(&format!("{}/poll", second.path), seek.to_string()).send(node.address()).unwrap();
-    assert_eq!(answer.json()["rejected"], json!([{"topic": "orders", "partition": 1}]));
+    let response = Request::json(&format!("{}/poll", second.path), seek.to_string()).send(node.address()).unwrap();
+    assert_eq!(response.json()["rejected"], json!([{"topic": "orders", "partition": 1}]));
     first.leave();
     let poll = Request::json(
         &format!("{}/poll", second.path),

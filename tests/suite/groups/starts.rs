@@ -13,10 +13,10 @@ use tidegate_types::NodeId;
 use crate::groups::Member;
 
 fn send(node: &Process, method: &str, target: &str, body: &Value) -> Value {
-    let answer = Request::new(method, target).header("content-type", "application/json").body(body.to_string());
-    let answer = answer.send(node.address()).unwrap();
-    assert!(answer.status < 300, "{method} {target}: {} {}", answer.status, answer.text());
-    answer.json()
+    let response = Request::new(method, target).header("content-type", "application/json").body(body.to_string());
+    let response = response.send(node.address()).unwrap();
+    assert!(response.status < 300, "{method} {target}: {} {}", response.status, response.text());
+    response.json()
 }
 
 fn get(node: &Process, target: &str) -> Answer {
@@ -35,11 +35,11 @@ fn produce(node: &Process, topic: &str, partition: u32, count: usize) {
     send(node, "POST", &format!("/v1/topics/{topic}/partitions/{partition}/records"), &json!({"records": records}));
 }
 
-/// The records of an answer: `TOPIC-PARTITION@OFFSET`.
-fn places(answer: &Value) -> Vec<String> {
+/// The records of a response: `TOPIC-PARTITION@OFFSET`.
+fn places(response: &Value) -> Vec<String> {
     let place =
         |record: &Value| format!("{}-{}@{}", record["topic"].as_str().unwrap(), record["partition"], record["offset"]);
-    answer["records"].as_array().unwrap().iter().map(place).collect()
+    response["records"].as_array().unwrap().iter().map(place).collect()
 }
 
 /// A waiting poll returns the records of new partitions and new topics, from the first one on. If the client ends
@@ -87,7 +87,7 @@ fn new_partitions_are_read_from_their_start() {
 }
 
 /// If records were deleted before the group has read them, the group continues with the earliest record that is left,
-/// and the answer names the gap. (Kafka's consumer with `latest` also skips the records that were written since,
+/// and the response names the gap. (Kafka's consumer with `latest` also skips the records that were written since,
 /// without a word.)
 #[test]
 fn deleted_records_are_reported() {
@@ -99,9 +99,9 @@ fn deleted_records_are_reported() {
     produce(&node, "orders", 0, 10);
     trim(8);
     let gap = |from: u64, to: u64| json!([{"topic": "orders", "partition": 0, "from_offset": from, "to_offset": to, "reason": "retention"}]);
-    let answer = member.poll(25_000);
+    let response = member.poll(25_000);
     assert_eq!(
-        (places(&answer), &answer["skipped"]),
+        (places(&response), &response["skipped"]),
         (vec!["orders-0@8".to_owned(), "orders-0@9".to_owned()], &gap(0, 8))
     );
     // All records are deleted, and the client is another one.
@@ -111,10 +111,10 @@ fn deleted_records_are_reported() {
     trim(20);
     produce(&node, "orders", 0, 1);
     let mut later = Member::join(&node, "g", "later", &json!({"topics": ["orders"]}));
-    let answer = later.poll(25_000);
-    assert_eq!(places(&answer), ["orders-0@20"]);
-    let answer = later.poll(0);
-    assert_eq!((places(&answer), &answer["skipped"]), (Vec::new(), &json!([])), "a gap is reported once");
+    let response = later.poll(25_000);
+    assert_eq!(places(&response), ["orders-0@20"]);
+    let response = later.poll(0);
+    assert_eq!((places(&response), &response["skipped"]), (Vec::new(), &json!([])), "a gap is reported once");
 }
 
 /// A topic that is deleted and created again is another topic: members read it from its start. (In Kafka too, if the
@@ -281,8 +281,8 @@ fn offsets_of_a_dropped_topic_can_be_deleted() {
         ("g/offsets?topic=dropped", 204),
         ("g/offsets?topic=dropped", 204),
     ] {
-        let answer = Request::new("DELETE", &format!("/v1/groups/{target}")).send(node.address()).unwrap();
-        assert_eq!(answer.status, status, "{target}: {}", answer.text());
+        let response = Request::new("DELETE", &format!("/v1/groups/{target}")).send(node.address()).unwrap();
+        assert_eq!(response.status, status, "{target}: {}", response.text());
     }
     assert!(!get(&node, "/metrics").text().contains(series));
 
@@ -297,7 +297,7 @@ pub(crate) fn empty_journal(data: &std::path::Path) {
 }
 
 /// Flips a bit in the first segment of a partition, within `text`. The journal is emptied first, because a start would
-/// mend the segment.
+/// repair the segment.
 pub(crate) fn damage(data: &std::path::Path, partition: &str, text: &str) {
     empty_journal(data);
     let path = data.join(partition).join("00000000000000000000.log");

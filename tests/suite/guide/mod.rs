@@ -14,7 +14,7 @@ use std::path::Path;
 
 use document::{Document, Mark, Step};
 use shell::Shell;
-use tidegate_tests::oracle::root;
+use tidegate_tests::oracle::{program, root};
 use tidegate_tests::process::Process;
 use tidegate_tests::skip::installed;
 
@@ -48,6 +48,9 @@ const NOT_RUN: [(&str, &str); 20] = [
 
 /// The page whose commands need kcat.
 const KCAT_PAGE: &str = "docs/guide/kafka.md";
+
+/// The page whose commands need the Python packages in `tests/oracle/requirements.txt`.
+const DATAFRAMES_PAGE: &str = "docs/guide/dataframes.md";
 
 /// The pages that need several machines. The scripts `production.py` and `kubernetes.py` of `tests/outside` run them.
 const MACHINE_PAGES: [&str; 3] = ["docs/guide/production.md", "docs/guide/maintain.md", "docs/guide/kubernetes.md"];
@@ -169,7 +172,8 @@ fn every_command_works() {
     let english: Vec<String> =
         pages().into_iter().filter(|page| TRANSLATED.iter().all(|(_, other)| other != page)).collect();
     let mut wrong = Vec::new();
-    for page in english.iter().filter(|page| *page != KCAT_PAGE && !MACHINE_PAGES.contains(&page.as_str())) {
+    let has_own_test = |page: &str| page == KCAT_PAGE || page == DATAFRAMES_PAGE || MACHINE_PAGES.contains(&page);
+    for page in english.iter().filter(|page| !has_own_test(page)) {
         let document = read(page);
         let found =
             complaints(&document).unwrap_or_else(|error| vec![format!("it could not be run to its end: {error:#}")]);
@@ -185,6 +189,18 @@ fn the_commands_with_kcat_work() {
         let wrong = complaints(&read(KCAT_PAGE)).unwrap();
         assert!(wrong.is_empty(), "\n{}", wrong.join("\n\n"));
     }
+}
+
+/// The pandas and DuckDB examples print what the guide shows. They run in the tests' Python environment.
+#[test]
+fn the_dataframe_examples_work() {
+    let python = program("python3").unwrap();
+    let text = format!("export PATH='{}':\"$PATH\"", python.parent().unwrap().display());
+    let mut page = read(DATAFRAMES_PAGE);
+    page.steps.insert(0, Step::Run(vec![document::Command { line: 0, text, expected: Vec::new() }]));
+
+    let wrong = complaints(&page).unwrap();
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n\n"));
 }
 
 /// Commands that are not run have a reason and are listed here.

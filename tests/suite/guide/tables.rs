@@ -1,4 +1,4 @@
-//! The tables of the documents that come from the cases of tests. `make docs` writes them.
+//! Documentation tables that are generated from test cases. `make docs` writes them.
 
 use tidegate_tests::tables::{check_part, table};
 

@@ -1,5 +1,4 @@
-//! What each way into the node makes of input that is not quite as it should be. The table of the guide is the result
-//! of trying it.
+//! Sends slightly malformed input through each way of producing records, and builds the guide's table from the results.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -118,10 +117,10 @@ fn send(node: &Process, way: &Way, content_type: &str, input: &[u8]) -> Result<V
         Target::Path(path) => {
             let request = Request::new("POST", &format!("/v1/topics/t/{path}")).body(input);
             let request = if content_type.is_empty() { request } else { request.header("content-type", content_type) };
-            let answer = request.send(node.address()).unwrap();
-            if answer.status != 200 {
+            let response = request.send(node.address()).unwrap();
+            if response.status != 200 {
                 // A stream may have written the lines before the wrong one.
-                return Err(answer.status);
+                return Err(response.status);
             }
         }
         Target::Input(format) => {

@@ -1,4 +1,4 @@
-//! `value.encoding`: the values of Kafka's clients for HTTP readers.
+//! `value.encoding`: how values written by Kafka clients are returned to HTTP readers.
 
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -1,4 +1,4 @@
-//! Kafka's clients as members of groups, alone and beside HTTP members.
+//! Kafka clients as consumer group members, alone and together with HTTP members.
 
 use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;

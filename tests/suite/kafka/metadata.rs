@@ -178,7 +178,7 @@ fn callers_see_what_they_may_describe() {
     assert_eq!(find(&mut client, 3, 1, "g"), Err(Kafka::TransactionalIdAuthorizationFailed));
 }
 
-/// A topic is created only if the cluster, the request and the caller's rights allow it.
+/// A topic is created only if the cluster, the request and the caller's permissions allow it.
 #[test]
 fn topics_are_created_by_asking() {
     let node = start();

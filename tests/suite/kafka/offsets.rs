@@ -149,7 +149,7 @@ fn offsets_need_permissions_on_the_group_and_the_topic() {
     }
 }
 
-/// A client may match the answers to its partitions by position.
+/// A client may match the responses to its partitions by position.
 #[test]
 fn partitions_are_answered_in_the_order_of_the_request() {
     let node = start();

@@ -1,4 +1,4 @@
-//! Logins, and the end of credentials.
+//! SASL authentication, and connections whose credentials stop being valid.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -176,7 +176,7 @@ fn a_late_commit_does_not_end_the_next_transaction() {
     assert_eq!(values(&node.admin), [1, 1]);
 }
 
-/// The client has missed an answer, aborts, and gives the same sequence to its next record.
+/// The client has missed a response, aborts, and gives the same sequence to its next record.
 #[test]
 fn a_batch_of_an_earlier_transaction_acknowledges_no_other() {
     let node = start();

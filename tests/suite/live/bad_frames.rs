@@ -1,4 +1,4 @@
-//! Wrong frames get the error or the close code of the guide, and disturb no other socket.
+//! Invalid WebSocket frames get the documented error or close code, and affect no other socket.
 
 use std::io::Write as _;
 

@@ -1,4 +1,5 @@
-//! The log behind a position changes. Each kind of reader is told (`docs/decisions/changed-history.md`).
+//! Every kind of reader is notified when the log that its position refers to has changed (see
+//! `docs/decisions/cursors-and-streams.md`).
 
 use std::time::{Duration, Instant};
 
@@ -45,8 +46,8 @@ pub(crate) fn without_other(mut events: Vec<String>) -> Vec<String> {
 
 /// The status, reason and next offset of a fetch.
 pub(crate) fn fetch(site: &Site, query: &str) -> Value {
-    let answer = site.get(&format!("/v1/topics/t/partitions/0/records?{query}"));
-    json!([answer["status"], answer["reason"], answer["next_offset"]])
+    let response = site.get(&format!("/v1/topics/t/partitions/0/records?{query}"));
+    json!([response["status"], response["reason"], response["next_offset"]])
 }
 
 /// The first gap of a member on a socket. No record may come before it.

@@ -1,4 +1,4 @@
-//! Members of groups on a socket, beside members that poll.
+//! Consumer group members on a WebSocket, together with members that poll over HTTP.
 
 use super::*;
 use crate::groups::{Member, partitions};

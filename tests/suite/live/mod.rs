@@ -34,9 +34,9 @@ impl Site {
 
     #[track_caller]
     pub(crate) fn call(&self, method: &str, target: &str, body: &Value) -> Value {
-        let answer = Request::new(method, target).body(body.to_string()).send(self.node.address()).unwrap();
-        assert!(answer.status < 300, "{method} {target}: {}", answer.text());
-        answer.json()
+        let response = Request::new(method, target).body(body.to_string()).send(self.node.address()).unwrap();
+        assert!(response.status < 300, "{method} {target}: {}", response.text());
+        response.json()
     }
 
     pub(crate) fn caller(&self) -> Caller {
@@ -101,7 +101,7 @@ pub(crate) fn ask(socket: &mut Socket, frame: &Value, op: &str) -> Value {
     expect(socket, op)
 }
 
-/// The node has nothing to send: a whole round lies between the two answers.
+/// The node has nothing to send: a whole round lies between the two responses.
 #[track_caller]
 pub(crate) fn assert_quiet(socket: &mut Socket) {
     for t in 0..2 {

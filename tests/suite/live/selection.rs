@@ -66,7 +66,7 @@ fn state_is_followed_by_its_changes() {
     }
 }
 
-/// All ways to read find the same records, and together their answers have scanned each record once.
+/// All ways to read find the same records, and together their responses have scanned each record once.
 #[test]
 fn filters_report_their_progress() {
     let site = Site::new(1);
@@ -92,15 +92,15 @@ fn filters_report_their_progress() {
     let mut socket = site.subscribe(&merged(json!({"from": {"offset": 0}, "max_records": 1}), &fields));
     let mut events = site.stream(&format!("offset=0&{query}"));
     let mut lines = site.stream(&format!("format=ndjson&offset=0&{query}"));
-    for answers in [
+    for responses in [
         pages(&|next| site.get(&format!("/v1/topics/t/partitions/0/records?offset={next}&max_records=2&{query}"))),
         pages(&|next| site.call("POST", "/v1/fetch", &many(next))),
         until_caught_up(|| socket.frame()),
         until_caught_up(|| events.frame()),
         until_caught_up(|| lines.frame()),
     ] {
-        let sum = |field: &str| answers.iter().filter_map(|answer| answer[field].as_u64()).sum::<u64>();
-        let found: Vec<_> = answers.iter().flat_map(offsets).collect();
+        let sum = |field: &str| responses.iter().filter_map(|response| response[field].as_u64()).sum::<u64>();
+        let found: Vec<_> = responses.iter().flat_map(offsets).collect();
         assert_eq!((found, sum("scanned_records"), sum("filter_errors")), (vec![0, 4, 6, 5_000], 6_000, 1));
     }
 }

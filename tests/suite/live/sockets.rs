@@ -1,4 +1,4 @@
-//! Credit, control, produce and the binary protocol.
+//! WebSocket flow control, control frames, producing, and the binary protocol.
 
 use serde_json::value::RawValue;
 use tidegate_tests::proxy::Random;
@@ -130,10 +130,10 @@ fn produces_can_be_repeated() {
         let mut socket = site.socket();
         ids.clone().for_each(|id| socket.send(&numbered(id)).unwrap());
         for _ in ids.clone() {
-            let answer = expect(&mut socket, "produced");
+            let response = expect(&mut socket, "produced");
             assert_eq!(
-                (&answer["results"][0]["offset"], answer["duplicate"].as_bool()),
-                (&answer["id"], Some(is_duplicate))
+                (&response["results"][0]["offset"], response["duplicate"].as_bool()),
+                (&response["id"], Some(is_duplicate))
             );
         }
         let first = ask(&mut socket, &keyed(ids.start), "produced");

@@ -1,4 +1,4 @@
-//! A wrong system clock deletes nothing.
+//! A wrong system clock does not cause data to be deleted.
 
 use serde_json::{Value, json};
 use tidegate_tests::clock::WallClock;

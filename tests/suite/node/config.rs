@@ -47,9 +47,9 @@ fn topics_use_cluster_configs() {
         Request::json(&format!("/v1/topics/{topic}/records"), record.to_string()).send(address).unwrap().status
     };
     assert_eq!((produce("t"), produce("own")), (200, 200));
-    let answer = change(address, &json!({"config": {"message.max.bytes": "2048", "log.retention.ms": "1"}}));
+    let response = change(address, &json!({"config": {"message.max.bytes": "2048", "log.retention.ms": "1"}}));
     assert_eq!(
-        (answer.status, &answer.json()["config"]["message.max.bytes"]),
+        (response.status, &response.json()["config"]["message.max.bytes"]),
         (200, &json!({"value": "2048", "source": "cluster"}))
     );
     assert_eq!((produce("t"), produce("own")), (413, 200));
@@ -109,9 +109,9 @@ fn invalid_configs_are_refused() {
         ),
         (json!({"config": {"log.roll.ms": 1}}), "malformed-body", "detail", "string"),
     ] {
-        let answer = change(node.address(), &body);
-        assert_eq!(answer.code(), code, "{body}");
-        assert!(answer.json()[field].to_string().contains(names), "{body}: {}", answer.text());
+        let response = change(node.address(), &body);
+        assert_eq!(response.code(), code, "{body}");
+        assert!(response.json()[field].to_string().contains(names), "{body}: {}", response.text());
     }
     assert_eq!(config_of(node.address(), "/v1/cluster/config", "log.roll.ms"), pair("604800000", "default"));
 }

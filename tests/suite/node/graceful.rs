@@ -17,8 +17,8 @@ const WAITERS: usize = 32;
 const UPLOADS: usize = 8;
 const WAITING: &str = "tidegate_waiting_requests{api=\"fetch\"}";
 
-fn is_an_answer(answer: &Answer) -> bool {
-    answer.status == 200 || (answer.status == 503 && answer.code() == "draining")
+fn is_an_answer(response: &Answer) -> bool {
+    response.status == 200 || (response.status == 503 && response.code() == "draining")
 }
 
 /// The result of one client: the offset of each acknowledged record, and whether the last one got no response.
@@ -38,24 +38,24 @@ fn load(address: SocketAddr, name: usize, sent: &AtomicUsize) -> Loaded {
         let request = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{{"text":"{text}"}}]}}"#));
         let bytes = String::from_utf8(request.bytes(address)).unwrap().replace("connection: close\r\n", "");
         sent.fetch_add(1, Ordering::SeqCst);
-        let answer = stream.write_all(bytes.as_bytes()).and_then(|()| read_answer(&mut stream, false));
-        let Ok(answer) = answer else {
+        let response = stream.write_all(bytes.as_bytes()).and_then(|()| read_answer(&mut stream, false));
+        let Ok(response) = response else {
             loaded.unanswered = Some(text);
             return loaded;
         };
-        assert!(is_an_answer(&answer), "{} {}", answer.status, answer.text());
-        match answer.json()["results"][0]["offset"].as_u64() {
+        assert!(is_an_answer(&response), "{} {}", response.status, response.text());
+        match response.json()["results"][0]["offset"].as_u64() {
             Some(offset) => loaded.acknowledged.push((text, offset)),
             None => loaded.refused += 1,
         }
-        if answer.header("connection") == Some("close") {
+        if response.header("connection") == Some("close") {
             return loaded;
         }
     }
     loaded
 }
 
-/// Waits for new records until the node answers. There are none.
+/// Waits for new records until the node responds. There are none.
 fn wait_for_nothing(address: SocketAddr, started: &Barrier) -> Answer {
     let mut stream = connect(address).unwrap();
     let request = Request::get("/v1/topics/quiet/partitions/0/records?offset=0&max_wait_ms=50000").bytes(address);
@@ -94,9 +94,9 @@ fn read_back(address: SocketAddr) -> std::collections::HashMap<String, u64> {
     let mut found = std::collections::HashMap::new();
     let mut next = 0;
     loop {
-        let answer =
+        let response =
             http::get(address, &format!("/v1/topics/t/partitions/0/records?offset={next}&max_records=10000")).unwrap();
-        let body = answer.json();
+        let body = response.json();
         let records = body["records"].as_array().unwrap();
         if records.is_empty() {
             return found;
@@ -146,11 +146,11 @@ fn every_request_gets_an_answer() {
     node.terminate().unwrap();
     stopping.wait();
 
-    for answer in joined(waiters) {
-        assert!(is_an_answer(&answer), "a waiting fetch: {} {}", answer.status, answer.text());
+    for response in joined(waiters) {
+        assert!(is_an_answer(&response), "a waiting fetch: {} {}", response.status, response.text());
     }
-    for answer in joined(uploads) {
-        assert!(is_an_answer(&answer), "half a body: {} {}", answer.status, answer.text());
+    for response in joined(uploads) {
+        assert!(is_an_answer(&response), "half a body: {} {}", response.status, response.text());
     }
     let loaded = joined(loaders);
     let (status, said) = node.wait().unwrap();

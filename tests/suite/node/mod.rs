@@ -1,4 +1,4 @@
-//! One node as its operator sees it: start, stop, configs, limits and figures.
+//! Operating a single node: startup, shutdown, configs, limits and statistics.
 
 mod clocks;
 mod config;

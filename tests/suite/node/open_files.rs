@@ -6,7 +6,7 @@ use serde_json::json;
 use tidegate_tests::http::{self, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
-/// A node raises its limit of open files and reserves a share for connections. A topic that needs this share is refused
+/// A node raises its limit of open files and reserves some for connections. A topic that needs this reserve is refused
 /// with `too-many-open-files` and nothing of it is created. The numbers of connections and partitions in `/v1/limits`
 /// fit at the same time.
 #[test]
@@ -20,10 +20,10 @@ fn partitions_leave_room_for_connections() {
     let partitions = limits["partitions"].as_u64().unwrap();
     assert_eq!((connections, partitions), (132, 132), "400 files: 100 of its own, 18 each for responses and pushes");
     let create = |name: &str, partitions: u64| {
-        let answer = Request::json("/v1/topics", json!({"name": name, "partitions": partitions}).to_string())
+        let response = Request::json("/v1/topics", json!({"name": name, "partitions": partitions}).to_string())
             .send(address)
             .unwrap();
-        (answer.status, answer.json()["code"].as_str().unwrap_or_default().to_owned())
+        (response.status, response.json()["code"].as_str().unwrap_or_default().to_owned())
     };
     assert_eq!(create("most", partitions - 1).0, 201);
     assert_eq!(create("more", 2), (503, "too-many-open-files".to_owned()));

@@ -183,12 +183,12 @@ fn sigterm() {
     waiting.write_all(request.as_bytes()).unwrap();
     // The node may receive the request before or during the shutdown. It must answer it.
     signal(&node, "-TERM");
-    let mut answer = String::new();
-    waiting.read_to_string(&mut answer).unwrap();
+    let mut response = String::new();
+    waiting.read_to_string(&mut response).unwrap();
     assert!(node.child.wait().unwrap().success());
-    let (_, answer) = answer.split_once("\r\n\r\n").expect("a whole answer");
-    let answer: Value = serde_json::from_str(answer).unwrap();
-    assert!(answer["next_offset"] == 1 || answer["code"] == "draining", "{answer}");
+    let (_, response) = response.split_once("\r\n\r\n").expect("a whole answer");
+    let response: Value = serde_json::from_str(response).unwrap();
+    assert!(response["next_offset"] == 1 || response["code"] == "draining", "{response}");
 
     let verified = command(&["log", "verify", dir.path().to_str().unwrap(), "-o", "json"]).output().unwrap();
     let partitions: Value = serde_json::from_slice(&verified.stdout).unwrap();

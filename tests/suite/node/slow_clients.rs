@@ -75,7 +75,7 @@ fn connections_with_slow_heads_are_closed() {
     }
 }
 
-/// A body that stops is refused with 408, writes nothing, and releases its share of the memory limit.
+/// A body that stops is refused with 408, writes nothing, and releases its reserved memory.
 #[test]
 fn slow_bodies_are_refused() {
     let data = tempfile::tempdir().unwrap();
@@ -92,8 +92,8 @@ fn slow_bodies_are_refused() {
         }
         for stream in &mut streams {
             stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
-            let answer = read_answer(stream, false).unwrap();
-            assert_eq!((answer.status, answer.code().as_str()), (408, "request-timeout"), "{}", answer.text());
+            let response = read_answer(stream, false).unwrap();
+            assert_eq!((response.status, response.code().as_str()), (408, "request-timeout"), "{}", response.text());
             assert!(is_closed(stream), "the connection is closed with the answer");
         }
     }
@@ -114,8 +114,8 @@ fn refusals_reach_busy_senders() {
         stream.write_all(&[b' '; 1 << 16]).unwrap();
     }
     stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
-    let answer = read_answer(&mut stream, false).unwrap();
-    assert_eq!((answer.status, answer.code().as_str()), (404, "topic-not-found"), "{}", answer.text());
+    let response = read_answer(&mut stream, false).unwrap();
+    assert_eq!((response.status, response.code().as_str()), (404, "topic-not-found"), "{}", response.text());
 }
 
 /// A client that does not read its responses blocks no other client.

@@ -1,4 +1,4 @@
-//! Sizes, rates and lag on a real node, and the plan for a change of a topic.
+//! Sizes, throughput and lag on a real node, and the preview of a topic change.
 
 use serde_json::{Value, json};
 

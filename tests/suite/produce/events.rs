@@ -50,9 +50,14 @@ fn batches_are_written_whole() {
     let empty = send(&[], "b");
     assert_eq!((empty.status, &empty.json()["results"]), (200, &json!([])));
     for is_repeated in [false, true] {
-        let answer = send(&[event("1"), event("2")], "c");
-        assert_eq!((answer.status, answer.json()["results"].as_array().unwrap().len()), (200, 2), "{}", answer.text());
-        assert_eq!(answer.header("idempotency-replayed").is_some(), is_repeated);
+        let response = send(&[event("1"), event("2")], "c");
+        assert_eq!(
+            (response.status, response.json()["results"].as_array().unwrap().len()),
+            (200, 2),
+            "{}",
+            response.text()
+        );
+        assert_eq!(response.header("idempotency-replayed").is_some(), is_repeated);
     }
     assert_eq!(send(&[event("1"), event("3")], "c").code(), "idempotency-key-reused");
     let page = http::get(node.address(), "/v1/topics/t/partitions/0/records?offset=0").unwrap().json();
@@ -83,15 +88,15 @@ fn large_batches_are_written_whole() {
     let refused = events("").send(node.address()).unwrap();
     assert_eq!((refused.status, &refused.json()["side_effects"]), (422, &json!("none")), "{}", refused.text());
     for is_repeated in [false, true] {
-        let answer = events("last").send(node.address()).unwrap();
-        let offsets = answer.json()["results"]
+        let response = events("last").send(node.address()).unwrap();
+        let offsets = response.json()["results"]
             .as_array()
             .unwrap()
             .iter()
             .map(|result| result["offset"].as_u64().unwrap())
             .collect::<Vec<_>>();
         assert!(offsets.into_iter().eq(0..COUNT as u64));
-        assert_eq!(answer.header("idempotency-replayed").is_some(), is_repeated);
+        assert_eq!(response.header("idempotency-replayed").is_some(), is_repeated);
     }
     let end = http::get(node.address(), "/v1/topics/t/partitions/0/offsets").unwrap().json();
     assert_eq!(end["latest_offset"], COUNT);
@@ -115,7 +120,7 @@ fn responses_can_be_empty() {
         (post("/v1/topics/t/raw"), 200, false),
         (event(post("/v1/topics/none/raw")), 404, false),
     ] {
-        let answer = request.send(node.address()).unwrap();
-        assert_eq!((answer.status, answer.body.is_empty()), (status, is_empty), "{}", answer.text());
+        let response = request.send(node.address()).unwrap();
+        assert_eq!((response.status, response.body.is_empty()), (status, is_empty), "{}", response.text());
     }
 }

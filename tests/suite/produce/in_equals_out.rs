@@ -275,8 +275,8 @@ async fn every_way_in_gives_the_same_record() {
     const TIME: i64 = 1_600_000_000_000;
     let site = Site::new();
     let send = |request: &Request| {
-        let answer = request.send(site.node.address()).unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let response = request.send(site.node.address()).unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
     };
     let object = Value::Json(RawValue::from_string("{\"t\": 1.10}".to_owned()).unwrap());
     for (topic, record, field, content_type, body) in [

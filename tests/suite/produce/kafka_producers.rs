@@ -168,8 +168,8 @@ fn produce(address: SocketAddr, batch: &[u8]) -> Answer {
 
 /// The batch as the client would have sent it if the node had assigned its producer id.
 fn with_own_producer(address: SocketAddr, mut batch: Vec<u8>) -> Vec<u8> {
-    let answer = Request::new("POST", "/v1/producers").send(address).unwrap();
-    let id = answer.json()["producer_id"].as_i64().unwrap();
+    let response = Request::new("POST", "/v1/producers").send(address).unwrap();
+    let id = response.json()["producer_id"].as_i64().unwrap();
     batch[43..51].copy_from_slice(&id.to_be_bytes());
     let crc = crc32c::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -219,11 +219,11 @@ fn write_and_read_all_frames() -> TempDir {
     for frame in frames() {
         let name = format!("{} {}", frame.client, frame.settings);
         if let Some((code, detail)) = frame.refusal() {
-            let answer = produce(address, &frame.batch);
+            let response = produce(address, &frame.batch);
             assert!(
-                (answer.status, answer.code().as_str()) == (422, code) && answer.text().contains(detail),
+                (response.status, response.code().as_str()) == (422, code) && response.text().contains(detail),
                 "{name}: {}",
-                answer.text()
+                response.text()
             );
             continue;
         }
@@ -231,14 +231,14 @@ fn write_and_read_all_frames() -> TempDir {
         let is_numbered = header.producer().is_some();
         let batch = if is_numbered { with_own_producer(address, frame.batch.clone()) } else { frame.batch.clone() };
         for is_repeated in [false, true].into_iter().take(1 + usize::from(is_numbered)) {
-            let answer = produce(address, &batch);
+            let response = produce(address, &batch);
             assert_eq!(
-                (answer.status, &answer.json()["base_offset"]),
+                (response.status, &response.json()["base_offset"]),
                 (200, &json!(records.len())),
                 "{name}: {}",
-                answer.text()
+                response.text()
             );
-            assert_eq!(answer.header("producer-duplicate").is_some(), is_repeated, "{name}");
+            assert_eq!(response.header("producer-duplicate").is_some(), is_repeated, "{name}");
         }
         let first = records.len() as u64;
         records.extend((first..).zip(frame.records(&header)).map(|(offset, record)| OracleRecord { offset, ..record }));

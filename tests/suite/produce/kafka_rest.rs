@@ -22,8 +22,8 @@ fn post(path: &str, content_type: &str, body: &str) -> Request {
 
 /// All records of the topic, without their offsets and the timestamps that the node gave them.
 fn records(node: &Process) -> Vec<Value> {
-    let answer = Request::get("/v1/topics/t/partitions/0/records?offset=0").send(node.address()).unwrap();
-    let mut records = answer.json()["records"].as_array().unwrap().clone();
+    let response = Request::get("/v1/topics/t/partitions/0/records?offset=0").send(node.address()).unwrap();
+    let mut records = response.json()["records"].as_array().unwrap().clone();
     for record in &mut records {
         let fields = record.as_object_mut().unwrap();
         fields.retain(|name, value| {
@@ -64,7 +64,7 @@ fn requests_of_senders() -> [(Request, Vec<Value>); 8] {
         (
             // Fleet, whose default is the media type of version 1.
             post("/topics/t", "application/vnd.kafka.json.v1+json", r#"{"records":[{"value":{"name":"uptime"}}]}"#)
-                .header("TimeStamp", "1766473200.123456"),
+                .header("Timestamp", "1766473200.123456"),
             vec![json!({"value": {"name": "uptime"}})],
         ),
         (
@@ -98,16 +98,16 @@ fn senders_get_in_unchanged() {
     let (_data, node) = start();
     let mut expected = Vec::new();
     for (request, written) in requests_of_senders() {
-        let answer = request.send(node.address()).unwrap();
+        let response = request.send(node.address()).unwrap();
         let offset = |offset| json!({"partition": 0, "offset": offset, "error_code": null, "error": null});
         let offsets: Vec<_> = (expected.len()..expected.len() + written.len()).map(offset).collect();
         assert_eq!(
-            answer.json(),
+            response.json(),
             json!({"offsets": offsets, "key_schema_id": null, "value_schema_id": null}),
             "{}",
-            answer.text()
+            response.text()
         );
-        assert_eq!((answer.status, answer.header("content-type")), (200, Some("application/vnd.kafka.v2+json")));
+        assert_eq!((response.status, response.header("content-type")), (200, Some("application/vnd.kafka.v2+json")));
         expected.extend(written);
     }
     assert_eq!(records(&node), expected);
@@ -122,9 +122,9 @@ fn topics_can_be_asked_for() {
         ("/topics", 200, json!(["t"])),
         ("/topics/?topic=u", 404, json!(40401)),
     ] {
-        let answer = Request::get(path).send(node.address()).unwrap();
-        let found = if status == 200 { answer.json() } else { answer.json()["error_code"].clone() };
-        assert_eq!((answer.status, found), (status, body), "{path}");
+        let response = Request::get(path).send(node.address()).unwrap();
+        let found = if status == 200 { response.json() } else { response.json()["error_code"].clone() };
+        assert_eq!((response.status, found), (status, body), "{path}");
     }
 }
 
@@ -150,10 +150,15 @@ fn errors_are_those_of_the_proxy() {
         (post("/v3/clusters/c/topics/t/records", "application/json", "{}"), 404, 404, "POST /topics/{name}"),
         (post("/consumers/g", "application/vnd.kafka.v2+json", "{}"), 404, 404, "joins a consumer group"),
     ] {
-        let answer: Answer = request.send(node.address()).unwrap();
-        let error = answer.json();
-        assert_eq!((answer.status, &error["error_code"]), (status, &json!(error_code)), "{words}: {}", answer.text());
-        assert!(error["message"].as_str().unwrap().contains(words), "{words}: {}", answer.text());
+        let response: Answer = request.send(node.address()).unwrap();
+        let error = response.json();
+        assert_eq!(
+            (response.status, &error["error_code"]),
+            (status, &json!(error_code)),
+            "{words}: {}",
+            response.text()
+        );
+        assert!(error["message"].as_str().unwrap().contains(words), "{words}: {}", response.text());
     }
     assert_eq!(records(&node), [Value::Null; 0]);
 }
@@ -187,11 +192,11 @@ fn large_requests_are_written_in_order() {
     let refused = post("/topics/t", JSON, &body(r#"{"value":1,"partition":5}"#)).send(node.address()).unwrap();
     assert_eq!((refused.status, &refused.json()["index"]), (404, &json!(COUNT)), "{}", refused.text());
     let written = post("/topics/t", JSON, &body(r#"{"value":"last"}"#)).header("Idempotency-Key", "k");
-    let answer = written.send(node.address()).unwrap();
+    let response = written.send(node.address()).unwrap();
     let offsets: Vec<_> =
-        answer.json()["offsets"].as_array().unwrap().iter().map(|entry| entry["offset"].as_u64().unwrap()).collect();
-    assert_eq!((answer.status, offsets), (200, (0..=COUNT as u64).collect()));
-    assert_eq!(written.send(node.address()).unwrap().json(), answer.json());
+        response.json()["offsets"].as_array().unwrap().iter().map(|entry| entry["offset"].as_u64().unwrap()).collect();
+    assert_eq!((response.status, offsets), (200, (0..=COUNT as u64).collect()));
+    assert_eq!(written.send(node.address()).unwrap().json(), response.json());
     for (offset, value) in [(0, r#""n":0,"#), (17_000, r#""n":17000,"#), (COUNT, r#""last""#)] {
         let record = Request::get(&format!("/v1/topics/t/partitions/0/records/{offset}")).send(node.address()).unwrap();
         assert!(record.text().contains(value), "{}", record.text());

@@ -30,7 +30,7 @@ impl Sending {
         self.answer()
     }
 
-    /// Ends the request as a disconnected client does, but still reads the node's answer.
+    /// Ends the request as a disconnected client does, but still reads the node's response.
     fn break_off(self) -> Answer {
         self.0.shutdown(Shutdown::Write).unwrap();
         self.answer()
@@ -61,10 +61,10 @@ fn values(node: &Process, offset: u64) -> Vec<serde_json::Value> {
 
 /// The fields of the problem that describe the stream: status, code, number of written records, and the line to
 /// continue at.
-fn account(answer: &Answer) -> (u16, String, Option<u64>, Option<u64>) {
-    let problem = answer.json();
-    assert_eq!(problem["in_doubt"], false, "{}", answer.text());
-    (answer.status, answer.code(), problem["committed_records"].as_u64(), problem["line"].as_u64())
+fn account(response: &Answer) -> (u16, String, Option<u64>, Option<u64>) {
+    let problem = response.json();
+    assert_eq!(problem["in_doubt"], false, "{}", response.text());
+    (response.status, response.code(), problem["committed_records"].as_u64(), problem["line"].as_u64())
 }
 
 /// Whether the operating system sends keep-alive probes on the node's side of the connection.
@@ -98,8 +98,8 @@ fn lines_are_written_as_they_arrive() {
     stream.send("ue\":2}\n");
     assert_eq!(values(&node, 1), [2]);
     stream.send("{\"value\":3}");
-    let answer = stream.end();
-    assert_eq!((answer.status, &answer.json()["committed_records"]), (200, &3.into()), "{}", answer.text());
+    let response = stream.end();
+    assert_eq!((response.status, &response.json()["committed_records"]), (200, &3.into()), "{}", response.text());
     assert_eq!(values(&node, 0), [1, 2, 3]);
 }
 
@@ -116,8 +116,8 @@ fn lines_without_a_key_stay_in_order() {
         assert_eq!(other.send(node.address()).unwrap().status, 202);
     }
     stream.send("{\"value\":2}\n");
-    let answer = stream.end();
-    assert_eq!(answer.json()["last"].as_array().map(Vec::len), Some(1), "{}", answer.text());
+    let response = stream.end();
+    assert_eq!(response.json()["last"].as_array().map(Vec::len), Some(1), "{}", response.text());
 }
 
 /// If a stream breaks off, its complete lines are written, and the rest is not.
@@ -144,8 +144,8 @@ fn broken_streams_with_a_key_can_be_repeated() {
     assert_eq!(log_end(&node), 1_000);
     let mut again = Sending::begin(node.address(), &key);
     again.send(&lines);
-    let answer = again.end();
-    assert_eq!((answer.status, &answer.json()["committed_records"]), (200, &1_500.into()), "{}", answer.text());
+    let response = again.end();
+    assert_eq!((response.status, &response.json()["committed_records"]), (200, &1_500.into()), "{}", response.text());
     assert_eq!(values(&node, 0), (0..1_500).collect::<Vec<_>>());
 }
 
@@ -174,8 +174,8 @@ fn lines_of_text_are_records() {
         .header("content-type", "text/plain; charset=utf-8")
         .body(body);
     stream.write_all(&request.bytes(node.address())).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.contains("\"committed_records\":4"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.contains("\"committed_records\":4"), "{response}");
     assert_eq!(values(&node, 0), ["started {\"a\":", "", "/w==", "  tail"]);
 }

@@ -1,4 +1,4 @@
-//! The rules for records: each broken one is named, and a request with a bad record writes nothing.
+//! Record validation: the error names each violated rule, and a request with an invalid record writes nothing.
 
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
@@ -16,17 +16,17 @@ fn start(config: &Value) -> (tempfile::TempDir, Process) {
 }
 
 /// Index, pointer and code of each error.
-fn errors(answer: &Answer) -> Vec<(u64, String, String)> {
-    assert_eq!((answer.status, answer.code().as_str()), (422, "record-rejected"), "{}", answer.text());
+fn errors(response: &Answer) -> Vec<(u64, String, String)> {
+    assert_eq!((response.status, response.code().as_str()), (422, "record-rejected"), "{}", response.text());
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let error = |error: &Value| (error["index"].as_u64().unwrap(), text(&error["pointer"]), text(&error["code"]));
-    answer.json()["errors"].as_array().unwrap().iter().map(error).collect()
+    response.json()["errors"].as_array().unwrap().iter().map(error).collect()
 }
 
 fn log_ends(node: &Process) -> [u64; 3] {
     [0, 1, 2].map(|partition| {
-        let answer = http::get(node.address(), &format!("/v1/topics/t/partitions/{partition}/offsets")).unwrap();
-        answer.json()["latest_offset"].as_u64().unwrap()
+        let response = http::get(node.address(), &format!("/v1/topics/t/partitions/{partition}/offsets")).unwrap();
+        response.json()["latest_offset"].as_u64().unwrap()
     })
 }
 
@@ -63,12 +63,12 @@ fn every_bad_record_is_listed() {
         (good, None),
     ];
     let body = json!({"records": records.iter().map(|(record, _)| record).collect::<Vec<_>>()}).to_string();
-    let answer = Request::json("/v1/topics/t/records", body).send(node.address()).unwrap();
+    let response = Request::json("/v1/topics/t/records", body).send(node.address()).unwrap();
     let expected = (0_u64..).zip(&records).filter_map(|(index, (_, error))| {
         let (pointer, code) = (*error)?;
         Some((index, format!("/records/{index}{pointer}"), code.to_owned()))
     });
-    assert_eq!(errors(&answer), expected.collect::<Vec<_>>());
+    assert_eq!(errors(&response), expected.collect::<Vec<_>>());
     assert_eq!(log_ends(&node), [0; 3]);
 }
 
@@ -85,9 +85,9 @@ fn stored_batches_name_their_rules() {
     builder.push(&set.finish());
     let request = Request::new("POST", "/v1/topics/t/partitions/0/batches")
         .header("content-type", "application/vnd.tidegate.batches");
-    let answer = request.body(builder.finish().into_bytes().to_vec()).send(node.address()).unwrap();
+    let response = request.body(builder.finish().into_bytes().to_vec()).send(node.address()).unwrap();
     let expected = [(1, "key-required"), (2, "not-json")].map(|(index, code)| (index, String::new(), code.to_owned()));
-    assert_eq!(errors(&answer), expected);
-    assert_eq!(answer.json()["batch"], 0);
+    assert_eq!(errors(&response), expected);
+    assert_eq!(response.json()["batch"], 0);
     assert_eq!(log_ends(&node), [0; 3]);
 }

@@ -1,4 +1,4 @@
-//! Repeated requests are written once and get the first response, whatever happened to the node in between.
+//! A retry creates no duplicates and gets the original response, whatever happened to the node in between.
 
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
@@ -46,8 +46,8 @@ fn make(node: &Process, between: Between) {
     let policy = if between == Between::Compaction { "compact" } else { "delete" };
     let config = json!({"segment.bytes": "1048576", "cleanup.policy": policy, "min.cleanable.dirty.ratio": "0.01"});
     let body = json!({"partitions": 1, "config": config}).to_string();
-    let answer = send(&put("/v1/topics/t", body), node.address());
-    assert_eq!(answer.status, 201, "{}", answer.text());
+    let response = send(&put("/v1/topics/t", body), node.address());
+    assert_eq!(response.status, 201, "{}", response.text());
 }
 
 fn keyed(path: &str, key: &str, body: &str) -> Request {
@@ -118,8 +118,8 @@ fn kinds(producer_id: i64) -> Vec<(&'static str, Request, Option<Request>)> {
     ]
 }
 
-fn is_repeated(answer: &Answer) -> bool {
-    answer.header("idempotency-replayed") == Some("true") || answer.header("producer-duplicate") == Some("true")
+fn is_repeated(response: &Answer) -> bool {
+    response.header("idempotency-replayed") == Some("true") || response.header("producer-duplicate") == Some("true")
 }
 
 /// Does to the node what `between` says. Returns the running node.
@@ -176,8 +176,8 @@ fn repetitions(between: Between) {
     let kinds = kinds(producer_id);
     let first: Vec<_> = kinds.iter().map(|(_, request, _)| send(request, node.address())).collect();
     let counted: Vec<_> = (0..7).map(|n| send(&numbered(0, 2 * n, 2), node.address())).collect();
-    for answer in first.iter().chain(&counted) {
-        assert_eq!((answer.status, is_repeated(answer)), (200, false), "{between:?}: {}", answer.text());
+    for response in first.iter().chain(&counted) {
+        assert_eq!((response.status, is_repeated(response)), (200, false), "{between:?}: {}", response.text());
     }
     node = pass(node, data.path(), between);
     let end = log_end(&node);
@@ -220,8 +220,8 @@ fn repetitions(between: Between) {
 }
 
 /// The positions of records in a response. The timestamps of deleted records are unknown.
-fn places(answer: &Answer, between: Between) -> Value {
-    let mut body = answer.json();
+fn places(response: &Answer, between: Between) -> Value {
+    let mut body = response.json();
     if between == Between::Compaction {
         for result in body["results"].as_array_mut().into_iter().flatten() {
             result.as_object_mut().unwrap().remove("timestamp");
@@ -351,7 +351,7 @@ fn rules_hold_in_each_partition() {
     let compacted = r#"{"config":{"cleanup.policy":"compact"}}"#;
     let compacted = Request::new("PATCH", "/v1/topics/t").header("content-type", "application/json").body(compacted);
     assert_eq!(send(&compacted, node.address()).status, 200);
-    assert_eq!([to(0), to(1)].map(|answer| answer.status), [200, 422]);
+    assert_eq!([to(0), to(1)].map(|response| response.status), [200, 422]);
     node.kill().unwrap();
 }
 
@@ -375,9 +375,9 @@ fn requests_do_not_reach_a_new_topic() {
     assert_eq!(send(&Request::new("DELETE", "/v1/topics/t"), node.address()).status, 204);
     make(&node, Between::Nothing);
     slow.write_all(body.as_bytes()).unwrap();
-    let mut answer = String::new();
-    slow.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 404") && answer.contains("topic-not-found"), "{answer}");
+    let mut response = String::new();
+    slow.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 404") && response.contains("topic-not-found"), "{response}");
     assert_eq!(log_end(&node), 0);
     node.kill().unwrap();
 }
@@ -409,14 +409,14 @@ fn early_requests_wait_for_earlier_ones() {
     let address = node.address();
     for round in 0..20 {
         let first = 5 * round;
-        let answers: Vec<_> = std::thread::scope(|scope| {
+        let responses: Vec<_> = std::thread::scope(|scope| {
             let sending: Vec<_> =
                 (0..5).rev().map(|n| scope.spawn(move || send(&numbered(0, first + n, 1), address))).collect();
-            sending.into_iter().map(|answer| answer.join().unwrap()).collect()
+            sending.into_iter().map(|response| response.join().unwrap()).collect()
         });
-        for (n, answer) in (0..5).rev().zip(&answers) {
-            let offset = answer.json()["results"][0]["offset"].as_i64();
-            assert_eq!((answer.status, offset), (200, Some(first + n)), "{}", answer.text());
+        for (n, response) in (0..5).rev().zip(&responses) {
+            let offset = response.json()["results"][0]["offset"].as_i64();
+            assert_eq!((response.status, offset), (200, Some(first + n)), "{}", response.text());
         }
     }
     let begun = Instant::now();
@@ -476,8 +476,8 @@ fn waiting_requests_are_fenced() {
         // It waits for one second. If it arrives only after the binding, it is refused at once.
         assert_eq!(send(&Request::new("PUT", "/v1/producers/meter-7"), address).status, 200);
         assert_eq!(log_end(&node), 0);
-        let answer = zombie.join().unwrap();
-        assert_ne!(answer.status, 200, "{}", answer.text());
+        let response = zombie.join().unwrap();
+        assert_ne!(response.status, 200, "{}", response.text());
         assert_eq!(log_end(&node), 0);
     }
     node.kill().unwrap();

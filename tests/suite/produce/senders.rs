@@ -1,5 +1,4 @@
-//! Requests of programs that people send records with, byte for byte: each is accepted and becomes the records in
-//! `records.txt`.
+//! Replays the exact requests of third-party senders. Each must be accepted and produce the records in `records.txt`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -59,7 +58,7 @@ fn expected() -> BTreeMap<String, String> {
     parts.map(|(name, lines)| (name.to_owned(), lines.trim_end().to_owned() + "\n")).collect()
 }
 
-/// What the programs send without templates arrives. `UPDATE=1` writes `records.txt` anew.
+/// What the programs send without templates arrives. `UPDATE=1` regenerates `records.txt`.
 #[test]
 fn real_senders_get_in() {
     let data = tempfile::tempdir().unwrap();
@@ -69,12 +68,12 @@ fn real_senders_get_in() {
     let mut next = 0;
     let mut arrived = BTreeMap::new();
     for (name, request) in requests() {
-        let answer = http::exchange(address, &request, false).unwrap();
+        let response = http::exchange(address, &request, false).unwrap();
         let fetched = http::get(address, &format!("/v1/topics/logs/partitions/0/records?offset={next}")).unwrap();
         let page: Page = serde_json::from_slice(&fetched.body).unwrap();
         next = page.next_offset;
         let problem =
-            if answer.status == 200 { String::new() } else { format!("{} {}\n", answer.status, answer.text()) };
+            if response.status == 200 { String::new() } else { format!("{} {}\n", response.status, response.text()) };
         arrived.insert(name, problem + &lines(page.records, target(&request).contains("timestamp=")));
     }
     if std::env::var_os("UPDATE").is_some() {

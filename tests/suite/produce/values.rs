@@ -24,18 +24,18 @@ fn values(query: &str, content_type: &str, body: impl Into<Vec<u8>>) -> Request 
 /// The records from `offset` on, without their positions. Waits until there is at least one.
 fn records(node: &Process, offset: u64) -> Vec<Value> {
     let target = format!("/v1/topics/t/partitions/0/records?offset={offset}&max_wait_ms=30000&max_records=10000");
-    let answer = http::get(node.address(), &target).unwrap().json();
+    let response = http::get(node.address(), &target).unwrap().json();
     let without_position = |record: &Value| {
         let mut record = record.as_object().unwrap().clone();
         record.retain(|name, _| name != "offset" && name != "partition");
         Value::Object(record)
     };
-    answer["records"].as_array().unwrap().iter().map(without_position).collect()
+    response["records"].as_array().unwrap().iter().map(without_position).collect()
 }
 
-fn committed(answer: &Answer) -> u64 {
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.json()["committed_records"].as_u64().unwrap()
+fn committed(response: &Answer) -> u64 {
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.json()["committed_records"].as_u64().unwrap()
 }
 
 /// The bodies that log shippers send by default become one record for each event. Where the time is named, each record
@@ -96,8 +96,8 @@ fn default_requests_of_senders() {
         ),
     ] {
         let end = log_end(&node);
-        let answer = values(query, content_type, body.clone()).send(node.address()).unwrap();
-        assert_eq!(committed(&answer), expected.len() as u64, "{body}");
+        let response = values(query, content_type, body.clone()).send(node.address()).unwrap();
+        assert_eq!(committed(&response), expected.len() as u64, "{body}");
         let mut found = records(&node, end);
         for (found, expected) in found.iter_mut().zip(&expected) {
             if expected.get("timestamp").is_none() {
@@ -121,9 +121,9 @@ fn bodies_are_written_completely_or_not_at_all() {
         ("?timestamp=/t", "", format!("{}\n{{\"t\":\"yesterday\"}}", all.join("\n")), "record-rejected", 15_001),
         ("?key=/k", "", format!("{}\n{{\"k\":[]}}", all.join("\n")), "record-rejected", 15_001),
     ] {
-        let answer = values(query, content_type, body).send(node.address()).unwrap();
-        assert_eq!((answer.code().as_str(), &answer.json()["line"]), (code, &json!(line)), "{}", answer.text());
-        assert_eq!((&answer.json()["side_effects"], log_end(&node)), (&json!("none"), 0), "{}", answer.text());
+        let response = values(query, content_type, body).send(node.address()).unwrap();
+        assert_eq!((response.code().as_str(), &response.json()["line"]), (code, &json!(line)), "{}", response.text());
+        assert_eq!((&response.json()["side_effects"], log_end(&node)), (&json!("none"), 0), "{}", response.text());
     }
     let whole = format!("[{}]", all.join(","));
     // A retry under the same key finds every piece, and another body is refused.
@@ -184,11 +184,11 @@ fn cloud_events_keep_their_attributes() {
         let request =
             Request::json(&format!("/v1/topics/t/{path}?keep_headers=x-host"), r#"{"n":1}"#).header("x-host", "web-1");
         let attributes = [("ce-specversion", "1.0"), ("ce-id", "1"), ("ce-source", "/s"), ("ce-type", "t")];
-        let answer = attributes
+        let response = attributes
             .into_iter()
             .fold(request, |request, (name, value)| request.header(name, value))
             .send(node.address());
-        assert_eq!(answer.unwrap().status, 200);
+        assert_eq!(response.unwrap().status, 200);
     }
     let headers: Vec<_> = records(&node, 0).iter().map(|record| record["headers"].clone()).collect();
     assert_eq!(headers[0], headers[1]);

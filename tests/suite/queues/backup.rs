@@ -1,4 +1,4 @@
-//! Queues in a backup.
+//! Backing up and restoring queues.
 
 use serde_json::json;
 use tidegate_tests::endpoint::Endpoint;
@@ -60,7 +60,7 @@ fn a_restored_queue_goes_on() {
     restored.until(&json!({"leased": 3}));
 }
 
-/// The dead letters of a restored queue still need the rights of the user that has set it up.
+/// The dead letters of a restored queue still need the permissions of the user that has set it up.
 #[test]
 fn a_restore_gives_a_queue_no_further_permissions() {
     let node = start();
@@ -197,7 +197,7 @@ fn a_restore_says_what_is_impossible_before_it_changes_anything() {
 
     node.admin.must("DELETE", "/v1/queues/q", &NULL).unwrap();
     node.admin.must("PUT", "/v1/groups/q/members/m", &json!({"topics": ["q.dlq"]})).unwrap();
-    assert!(try_backup(&node, &["restore", &path, "t"]).unwrap_err().contains("a group has the name of the queue q"));
+    assert!(try_backup(&node, &["restore", &path, "t"]).unwrap_err().contains("queue q has the same name as a group"));
     assert_eq!(node.admin.call("GET", "/v1/topics/t", &NULL).unwrap().status, 404);
 }
 

@@ -87,11 +87,11 @@ fn dead_letters_are_neither_passed_in_a_circle_nor_compacted() {
     Queue::create(&node.admin, "q", &json!({}));
     let reader = Queue::create(&node.admin, "reader", &json!({"topics": ["q.dlq"]}));
     let compact = json!({"config": {"cleanup.policy": "compact"}});
-    let answers = [
+    let responses = [
         reader.call("PATCH", "", &json!({"dead_letter_topic": "t"})),
         node.admin.call("PATCH", "/v1/topics/q.dlq", &compact).unwrap(),
     ];
-    assert_eq!(answers.map(|answer| answer.json()["errors"][0]["code"].take()), ["cycle", "compacted-topic"]);
+    assert_eq!(responses.map(|response| response.json()["errors"][0]["code"].take()), ["cycle", "compacted-topic"]);
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl Queue {
         self.records("POST", "/receive", &json!({"max_records": 1_000, "max_wait_ms": 0}))
     }
 
-    /// Gives a verdict on a record, and returns its outcome.
+    /// Sends an acknowledgement for a record, and returns its outcome.
     #[track_caller]
     fn settle(&self, kind: &str, record: &Value) -> String {
         let receipt = &record["receipt"];

@@ -1,4 +1,4 @@
-//! What a worker may do, and with whose rights a queue acts by itself.
+//! The permissions that a worker needs, and whose permissions a queue uses for its background work.
 
 use serde_json::{Value, json};
 use tidegate_tests::endpoint::Endpoint;
@@ -6,7 +6,7 @@ use tidegate_tests::wait;
 
 use super::{NULL, Queue, fill, produce, start};
 
-/// A right on the queue alone shows no record, key or error.
+/// A permission on the queue alone shows no record, key or error.
 #[test]
 fn records_need_the_permission_on_their_topic() {
     let node = start();
@@ -28,7 +28,7 @@ fn records_need_the_permission_on_their_topic() {
     assert_eq!(worker.call("PATCH", "", &json!({"paused": true})).status, 403);
 }
 
-/// Pushes stop when their principal loses a right, and go on when it has it again.
+/// Pushes stop when their principal loses a permission, and go on when it has it again.
 #[test]
 fn a_queue_runs_with_the_permissions_of_its_creator() {
     let node = start();
@@ -91,7 +91,7 @@ fn a_dead_letter_that_is_not_written_uses_no_quota() {
 
     produce(&node.admin, &json!([{"value": "x".repeat(100_000)}]));
     let queue = Queue::named(&node.admin, "q");
-    wait::until("the write fails", || queue.call("GET", "", &NULL).text().contains("is not written"));
+    wait::until("the write fails", || queue.call("GET", "", &NULL).text().contains("cannot be written to"));
     fill(&user, 1);
 }
 

@@ -74,7 +74,7 @@ fn a_bad_record_takes_no_other_with_it() {
     let mut letters = queue.records("GET", "/records?state=dead", &NULL);
     letters.sort_by_key(|letter| letter["offset"].as_u64());
     assert_eq!(values(&letters), json!([1, 2]));
-    assert_eq!(header(&letters[0], "__dlq.errors.message"), "the endpoint has answered 500");
+    assert_eq!(header(&letters[0], "__dlq.errors.message"), "the endpoint returned 500");
 
     let alone = endpoint.requests().into_iter().filter(|pushed| values(&pushed.records()) == json!([1]));
     assert_eq!(
@@ -176,8 +176,8 @@ fn denied_urls_are_refused() {
         ("ftp://127.0.0.1/", "http"),
         ("http://a:b@127.0.0.1:9/", "refused"),
     ] {
-        let answer = Queue::named(&node.admin, "q").call("PUT", "", &json!({"topics": ["t"], "push": {"url": url}}));
-        assert!(answer.status == 422 && answer.text().contains(words), "{url}: {}", answer.text());
+        let response = Queue::named(&node.admin, "q").call("PUT", "", &json!({"topics": ["t"], "push": {"url": url}}));
+        assert!(response.status == 422 && response.text().contains(words), "{url}: {}", response.text());
     }
 }
 
@@ -230,6 +230,6 @@ fn a_listener_is_denied_at_the_port_that_it_binds() {
     let node = Guarded::start(&["--set=push.allowed.networks=127.0.0.1/32", advertised]).unwrap();
     node.admin.must("PUT", "/v1/topics/t", &json!({})).unwrap();
     let push = json!({"url": format!("http://{}", node.process.kafka_address())});
-    let answer = Queue::named(&node.admin, "q").call("PUT", "", &json!({"topics": ["t"], "push": push}));
-    assert!(answer.text().contains("a listener of the cluster"), "{}", answer.text());
+    let response = Queue::named(&node.admin, "q").call("PUT", "", &json!({"topics": ["t"], "push": push}));
+    assert!(response.text().contains("a listener of the cluster"), "{}", response.text());
 }

@@ -84,8 +84,8 @@ fn bad_times_are_never_delivered() {
         json!({"delay_ms": -1}),
     ] {
         let records = json!({"records": [crate::live::merged(json!({"value": 1}), &fields)]});
-        let answer = node.admin.call("POST", "/v1/topics/t/records", &records).unwrap();
-        assert!(matches!(answer.status, 400 | 422), "{fields}: {}", answer.text());
+        let response = node.admin.call("POST", "/v1/topics/t/records", &records).unwrap();
+        assert!(matches!(response.status, 400 | 422), "{fields}: {}", response.text());
     }
 
     let headers = [("tg-deliver-at", "tomorrow"), ("tg-priority", "high"), ("tg-deliver-at", "9000000000000000")];

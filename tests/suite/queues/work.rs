@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::{NULL, Queue, fill, produce, start, values};
 use crate::live::{ask, expect};
 
-/// Each verdict can be repeated, and a receipt counts only for its own lease.
+/// Each acknowledgement can be retried, and a receipt counts only for its own lease.
 #[test]
 fn receipts_belong_to_their_lease() {
     let node = start();
@@ -102,7 +102,7 @@ fn queues_get_the_committed_records_of_their_filter() {
     assert_eq!([all, large, late].map(|queue| values(&queue.ready())), [json!([8]), json!([2, 8]), json!([8])]);
 }
 
-/// A receive whose answer was lost gets the same lease, also after a crash and on a socket.
+/// A receive whose response was lost gets the same lease, also after a crash and on a socket.
 #[test]
 fn a_repeated_receive_gets_its_lease() {
     let node = start();
@@ -119,24 +119,24 @@ fn a_repeated_receive_gets_its_lease() {
 }
 
 /// A client repeats a receive whose first connection is still open. Neither attempt takes a record from the other, and
-/// the records that fit into no answer go back.
+/// the records that fit into no response go back.
 #[test]
 fn attempts_of_a_receive_wait_together() {
     let node = start();
     let queue = Queue::create(&node.admin, "q", &json!({}));
     let body = r#"{"max_records":10,"max_bytes":1}"#;
     let request = Request::json("/v1/queues/q/receive", body).header("idempotency-key", "once");
-    let answers = std::thread::scope(|scope| {
+    let responses = std::thread::scope(|scope| {
         let attempts = [(); 2].map(|()| scope.spawn(|| node.admin.send(request.clone()).unwrap().json()));
         queue.until(&json!({"waiting_workers": 2}));
         fill(&node.admin, 3);
         attempts.map(|attempt| attempt.join().unwrap())
     });
-    assert!(answers[0] == answers[1] && answers[0]["records"][0]["value"] == 0, "{answers:?}");
+    assert!(responses[0] == responses[1] && responses[0]["records"][0]["value"] == 0, "{responses:?}");
     queue.until(&json!({"leased": 1, "ready": 2}));
 }
 
-/// The records fit into the caller's share of the memory, and their JSON does not.
+/// The records fit into the caller's per-user memory limit, and their JSON does not.
 #[test]
 fn records_without_an_answer_go_back() {
     let node = Guarded::start(&["--set=limit.body.bytes=2097152", "--set=limit.in.flight.bytes=4194304"]).unwrap();
@@ -149,7 +149,7 @@ fn records_without_an_answer_go_back() {
     queue.until(&json!({"ready": 5}));
 }
 
-/// A used quota holds back records, but not the verdicts on those that a worker has.
+/// An exhausted quota holds back new records, but not the acknowledgements of leased ones.
 #[test]
 fn a_quota_delays_no_acknowledgement() {
     let node = start();
@@ -279,7 +279,7 @@ async fn client_with(node: &Process, records: u64) -> Client {
     client
 }
 
-/// Each outcome stands at the place of its verdict, although the server takes acknowledgements first.
+/// Outcomes are in the order of the acknowledgements, although the server processes the `ack` type first.
 #[tokio::test]
 async fn the_rust_client_settles() {
     let data = tempfile::tempdir().unwrap();
@@ -298,7 +298,7 @@ async fn the_rust_client_settles() {
     assert_eq!(client.settle("q", &[(&jobs[2].receipt, AckType::Ack)]).await.unwrap(), [Outcome::Finished]);
 }
 
-/// A third of the answers is lost, and one handler takes longer than its lease. No record is delivered twice.
+/// A third of the responses is lost, and one handler takes longer than its lease. No record is delivered twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rust_worker_keeps_its_leases() {
     let data = tempfile::tempdir().unwrap();
@@ -341,8 +341,8 @@ fn a_key_belongs_to_its_worker() {
 
     let offsets = ["ann", "ben", "ann"].map(|worker| {
         let request = Request::json("/v1/queues/q/receive", json!({"worker": worker}).to_string());
-        let answer = node.admin.send(request.header("idempotency-key", "1")).unwrap();
-        answer.json()["records"][0]["offset"].take()
+        let response = node.admin.send(request.header("idempotency-key", "1")).unwrap();
+        response.json()["records"][0]["offset"].take()
     });
     assert_eq!(offsets, [0, 1, 0]);
 }

@@ -8,11 +8,11 @@ use tidegate_tests::process::Process;
 
 use crate::groups::Member;
 
-/// Sends a request with a JSON body, and returns the status and the body of the answer.
+/// Sends a request with a JSON body, and returns the status and the body of the response.
 fn send(node: &Process, method: &str, target: &str, body: &Value) -> (u16, Value) {
-    let answer = Request::new(method, target).header("content-type", "application/json").body(body.to_string());
-    let answer = answer.send(node.address()).unwrap();
-    (answer.status, answer.json())
+    let response = Request::new(method, target).header("content-type", "application/json").body(body.to_string());
+    let response = response.send(node.address()).unwrap();
+    (response.status, response.json())
 }
 
 fn fetch(node: &Process, body: &Value) -> Value {
@@ -36,7 +36,7 @@ fn produce(node: &Process, topic: &str, partition: usize, count: usize) {
 }
 
 /// The topic, partition and offset of each record.
-fn places(answer: &Value) -> Vec<(String, u64, u64)> {
+fn places(response: &Value) -> Vec<(String, u64, u64)> {
     let place = |record: &Value| {
         (
             record["topic"].as_str().unwrap().to_owned(),
@@ -44,11 +44,11 @@ fn places(answer: &Value) -> Vec<(String, u64, u64)> {
             record["offset"].as_u64().unwrap(),
         )
     };
-    answer["records"].as_array().unwrap().iter().map(place).collect()
+    response["records"].as_array().unwrap().iter().map(place).collect()
 }
 
-/// A reader that sends the `partitions` of each answer again gets each record once and in order. A partition with many
-/// records does not keep the others waiting.
+/// A reader that sends the `partitions` of each response again gets each record once and in order. A partition with
+/// many records does not keep the others waiting.
 #[test]
 fn all_partitions_are_read_in_turn() {
     let data = tempfile::tempdir().unwrap();
@@ -61,8 +61,8 @@ fn all_partitions_are_read_in_turn() {
     let mut pages = 0;
     let mut first_small = None;
     loop {
-        let answer = fetch(&node, &json!({"partitions": partitions, "max_records": 50}));
-        for (topic, partition, offset) in places(&answer) {
+        let response = fetch(&node, &json!({"partitions": partitions, "max_records": 50}));
+        for (topic, partition, offset) in places(&response) {
             if topic == "small" {
                 first_small.get_or_insert(pages);
             }
@@ -70,9 +70,9 @@ fn all_partitions_are_read_in_turn() {
             assert_eq!(offset, *expected);
             *expected += 1;
         }
-        partitions = answer["partitions"].clone();
+        partitions = response["partitions"].clone();
         pages += 1;
-        if answer["caught_up"] == true {
+        if response["caught_up"] == true {
             break;
         }
     }
@@ -95,7 +95,7 @@ fn members_read_their_partitions_in_turn() {
     let node = Process::start(data.path()).unwrap();
     make(&node, "t", &[3_000, 1]);
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["t"], "offset_reset": "earliest"}));
-    let is_small = |answer: &Value| places(answer).iter().any(|(_, partition, _)| *partition == 1);
+    let is_small = |response: &Value| places(response).iter().any(|(_, partition, _)| *partition == 1);
     assert!((0..5).any(|_| is_small(&member.poll(0))), "partition 0 has enough for six polls");
 }
 
@@ -108,13 +108,13 @@ fn a_record_in_any_partition_ends_the_wait() {
     let start = |partition: u32| json!({"topic": "t", "partition": partition, "at": "latest"});
     let mut partitions = fetch(&node, &json!({"partitions": [start(0), start(1), start(2)]}))["partitions"].clone();
     for partition in [2, 0, 1] {
-        let answer = std::thread::scope(|scope| {
+        let response = std::thread::scope(|scope| {
             let waiting = scope.spawn(|| fetch(&node, &json!({"partitions": partitions, "max_wait_ms": 50_000})));
             produce(&node, "t", partition, 1);
             waiting.join().unwrap()
         });
-        assert_eq!(places(&answer), [("t".to_owned(), partition as u64, 4)]);
-        partitions = answer["partitions"].clone();
+        assert_eq!(places(&response), [("t".to_owned(), partition as u64, 4)]);
+        partitions = response["partitions"].clone();
     }
 }
 
@@ -142,11 +142,11 @@ fn errors_name_the_partition() {
         (json!({"partitions": [ok], "offset_reset": "none"}), 422, "validation-failed", json!("/offset_reset")),
         (json!({"partitions": [ok], "max_wait_ms": 55_001}), 422, "validation-failed", json!("/max_wait_ms")),
     ] {
-        let (answered, answer) = send(&node, "POST", "/v1/fetch", &body);
-        let named = if status == 422 { &answer["errors"][0]["pointer"] } else { &answer["partition"] };
-        assert_eq!((answered, &answer["code"], named), (status, &json!(code), &place), "{body}: {answer}");
+        let (answered, response) = send(&node, "POST", "/v1/fetch", &body);
+        let named = if status == 422 { &response["errors"][0]["pointer"] } else { &response["partition"] };
+        assert_eq!((answered, &response["code"], named), (status, &json!(code), &place), "{body}: {response}");
     }
     let behind = json!({"topic": "t", "partition": 1, "next_offset": 9});
-    let answer = fetch(&node, &json!({"partitions": [behind], "offset_reset": "earliest"}));
-    assert_eq!(places(&answer), [("t".to_owned(), 1, 0), ("t".to_owned(), 1, 1)]);
+    let response = fetch(&node, &json!({"partitions": [behind], "offset_reset": "earliest"}));
+    assert_eq!(places(&response), [("t".to_owned(), 1, 0), ("t".to_owned(), 1, 1)]);
 }

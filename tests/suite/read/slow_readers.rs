@@ -39,11 +39,11 @@ fn status(stream: &mut TcpStream) -> u16 {
 /// Waits until the memory for closed connections is released. A response in progress has to be finished first.
 fn await_memory(address: SocketAddr, target: &str) {
     for _ in 0..600 {
-        let answer = http::get(address, target).unwrap();
-        if answer.status == 200 {
+        let response = http::get(address, target).unwrap();
+        if response.status == 200 {
             return;
         }
-        assert_eq!(answer.code(), "overloaded", "{}", answer.text());
+        assert_eq!(response.code(), "overloaded", "{}", response.text());
         std::thread::sleep(Duration::from_millis(100));
     }
     panic!("{target} stays refused");

@@ -146,12 +146,12 @@ fn batches_are_sent_by_sendfile() {
     assert!(node.logs().len() >= 5);
     let in_files: u64 = node.logs().iter().map(|path| fs::metadata(path).unwrap().len()).sum();
     assert!(in_files > stored.len() as u64, "the last file is prepared");
-    let answer = node.get("offset=0&max_bytes=67108864");
+    let response = node.get("offset=0&max_bytes=67108864");
     assert_eq!(
-        (answer.status, answer.header("next-offset"), answer.header("caught-up")),
+        (response.status, response.header("next-offset"), response.header("caught-up")),
         (200, Some("40"), Some("true"))
     );
-    assert_same(&answer.body, &stored, "all at once");
+    assert_same(&response.body, &stored, "all at once");
     assert_eq!((node.bytes_by("sendfile"), node.bytes_by("copy")), (stored.len() as u64, 0));
 
     Node::evict(&node.logs());
@@ -166,10 +166,10 @@ fn batches_are_sent_by_sendfile() {
     let mut next = "0".to_owned();
     let mut all = Vec::new();
     while next != "40" {
-        let answer = node.get(&format!("offset={next}&max_bytes=6000000"));
-        assert!(answer.status == 200 && !answer.body.is_empty() && answer.body.len() <= 6_000_000);
-        all.extend(answer.body.iter());
-        next = answer.header("next-offset").unwrap().to_owned();
+        let response = node.get(&format!("offset={next}&max_bytes=6000000"));
+        assert!(response.status == 200 && !response.body.is_empty() && response.body.len() <= 6_000_000);
+        all.extend(response.body.iter());
+        next = response.header("next-offset").unwrap().to_owned();
     }
     assert_same(&all, &stored, "piece by piece, from the disk");
     assert_eq!(node.bytes_by("copy"), 0);
@@ -214,13 +214,13 @@ async fn placeholders_are_never_sent() {
     let batch_bytes = 12 + usize::try_from(u32::from_be_bytes(stored[8..12].try_into().unwrap())).unwrap();
     assert_same(&expected_part, &stored[3 * batch_bytes..5 * batch_bytes], "two records from the fourth on");
     for (method, target) in kinds {
-        let answer = read_answer(&mut stream, method == "HEAD").unwrap();
-        assert_eq!(answer.status, 200, "{method} {target}");
+        let response = read_answer(&mut stream, method == "HEAD").unwrap();
+        assert_eq!(response.status, 200, "{method} {target}");
         match target.as_str() {
             _ if method == "HEAD" => {}
-            "/livez" => assert!(answer.text().len() < 1000),
-            path if path == part => assert_same(&answer.body, &expected_part, "a part, in a row of requests"),
-            _ => assert_same(&answer.body, &stored, "all, in a row of requests"),
+            "/livez" => assert!(response.text().len() < 1000),
+            path if path == part => assert_same(&response.body, &expected_part, "a part, in a row of requests"),
+            _ => assert_same(&response.body, &stored, "all, in a row of requests"),
         }
     }
 

@@ -1,11 +1,12 @@
-//! One script for the clients in Rust, Python and TypeScript.
+//! Runs the same conformance scenario with the Rust, Python and TypeScript clients.
 //!
 //! ```text
 //!   driver ─> lost, cut, late and repeated requests ─> HTML 502s and unknown fields ─> three nodes with accounts
 //! ```
 //!
-//! A driver renews tokens of three seconds. It writes `{"n":0}`, `{"n":1}`, … to the topic of its name until its input
-//! ends, and reads them in four ways. Streams go straight to the nodes, because the proxies pass only whole answers.
+//! A driver renews tokens that last three seconds. It writes `{"n":0}`, `{"n":1}`, … to the topic of its name until its
+//! input ends, and reads them in four ways. Streams go straight to the nodes, because the proxies pass only whole
+//! responses.
 //!
 //! | it prints | when |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The packages in `sdk`.
+//! Tests of the Python and TypeScript packages in `sdk`.
 
 mod conformance;
 mod install;

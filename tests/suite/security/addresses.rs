@@ -1,4 +1,4 @@
-//! The address of a client behind a proxy, and logins beside a guesser.
+//! Client addresses behind a proxy, and logins while another client is guessing passwords.
 
 use std::io::Write as _;
 use std::process::Command;

@@ -90,7 +90,7 @@ fn the_first_key_can_be_supplied() {
         if expected == 200 {
             admin.must("DELETE", &admin.token_path().unwrap(), &NULL).unwrap();
         } else {
-            assert!(node.prints("the key of auth.admin.token.file is not valid"));
+            assert!(node.prints("the key in auth.admin.token.file was not added"));
         }
         assert!(node.prints("Ctrl-C") && !node.output().contains(&key));
         node.kill().unwrap();
@@ -138,7 +138,7 @@ fn passwords_are_checked_and_guesses_are_limited() {
     assert_eq!(whoami("alice:pass:word 1").json()["detail"], whoami("nobody:x").json()["detail"]);
     for user in ["alice", "nobody"] {
         let refusal =
-            (0..1_000).map(|n| whoami(&format!("{user}:wrong {n}"))).find(|answer| answer.status != 401).unwrap();
+            (0..1_000).map(|n| whoami(&format!("{user}:wrong {n}"))).find(|response| response.status != 401).unwrap();
         assert_eq!((refusal.status, &refusal.json()["quota"]), (429, &json!("failed_logins")));
     }
     assert_eq!(status(&key, WHOAMI), 200, "keys are not affected");
@@ -164,14 +164,14 @@ fn ambient_credentials_need_a_known_origin() {
         ("sec-fetch-site", "cross-site", 403),
     ] {
         for (header, credential) in [("cookie", cookie), ("authorization", &key)] {
-            let answer = Request::get("/v1/topics/t")
+            let response = Request::get("/v1/topics/t")
                 .header(header, credential)
                 .header(name, value)
                 .send(node.admin.address)
                 .unwrap();
-            assert_eq!(answer.status, expected, "{header} {name}: {value}");
-            assert_eq!(answer.header("access-control-allow-credentials").is_some(), value == "https://app.example");
-            assert!(expected != 200 || answer.header("cache-control") == Some("private, no-cache"));
+            assert_eq!(response.status, expected, "{header} {name}: {value}");
+            assert_eq!(response.header("access-control-allow-credentials").is_some(), value == "https://app.example");
+            assert!(expected != 200 || response.header("cache-control") == Some("private, no-cache"));
         }
         assert_eq!(
             node.admin.send(Request::get("/v1/topics/t").header(name, value)).unwrap().status,
@@ -208,7 +208,7 @@ fn a_connection_is_no_credential() {
     assert_eq!(produce(&valid), 401);
 }
 
-/// Changes, refusals and tokens have their events. Nobody writes to the topic, and reading it needs a right on the
+/// Changes, refusals and tokens have their events. Nobody writes to the topic, and reading it needs a permission on the
 /// cluster.
 #[test]
 fn changes_and_refusals_are_audited() {

@@ -23,11 +23,11 @@ const EVERYTHING: [&str; 4] =
     ["allow all topic *", "allow all group *", "allow all transactional_id *", "allow all cluster"];
 /// The only operations that need no credential.
 const PUBLIC: [&str; 4] = ["getLiveness", "getOpenApi", "getReadiness", "getSignInMethods"];
-/// The only operations that need a credential and no right.
+/// The only operations that need a credential and no permission.
 const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats \
                               getCaller createToken listTokens revokeToken createTicket createSession deleteSession \
                               listQueues listTransactions getTransaction commitTransaction abortTransaction";
-/// Operations that cannot succeed on a lone node. Their problem comes after the check of the right.
+/// Operations that cannot succeed on a lone node. Their problem comes after the check of the permission.
 const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
 const PUSHES: &str = "--set=push.allowed.networks=127.0.0.1/32";
 pub(super) const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
@@ -60,7 +60,7 @@ impl Table {
         Self { node, strangers, _issuer: issuer }
     }
 
-    /// Two new users. The first has every right but `access`, and the second no other.
+    /// Two new users. The first has every permission but `access`, and the second no other.
     fn users(&self, id: &str, access: &str, group: &str) -> (Caller, Caller) {
         let permission = match access.split_once(' ') {
             Some((operation, "topic")) => format!("{operation} topic {TOPIC}"),
@@ -185,7 +185,7 @@ impl Table {
         request.header("content-type", content_type).header("prefer", "handling=lenient").body(body.to_string())
     }
 
-    /// Returns the statuses for the strangers, for the user without the right, and for the user with it.
+    /// Returns the statuses for the strangers, for the user without the permission, and for the user with it.
     fn row(&self, route: (&str, &str, &Value)) -> Vec<u16> {
         let [id, description] = ["operationId", "description"].map(|field| route.2[field].as_str().unwrap());
         let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
@@ -210,13 +210,13 @@ impl Table {
         for (caller, expected) in
             self.strangers.iter().map(|it| (it, 401)).chain(has_permission.then_some((&without, 403)))
         {
-            let answer = caller.send(existing.clone()).unwrap();
-            statuses.push(answer.status);
-            assert_eq!(answer.status, if is_public { 200 } else { expected }, "{id}: {}", answer.text());
+            let response = caller.send(existing.clone()).unwrap();
+            statuses.push(response.status);
+            assert_eq!(response.status, if is_public { 200 } else { expected }, "{id}: {}", response.text());
             if !is_public {
                 assert!(
-                    answer.header("content-type") == Some("application/problem+json")
-                        && !answer.text().contains("secret of"),
+                    response.header("content-type") == Some("application/problem+json")
+                        && !response.text().contains("secret of"),
                     "{id}"
                 );
             }
@@ -228,10 +228,10 @@ impl Table {
                 [&existing, &missing].map(|request| comparable(&nobody.send(request.clone()).unwrap()));
             assert!(existing == missing && existing.starts_with("403"), "{id}: {existing} {missing}");
         }
-        let answer = with.send(existing).unwrap();
-        let is_done = answer.status < 300 || (REFUSED_LATER.contains(&id) && matches!(answer.status, 404 | 409));
-        assert!(is_done, "{id}: {}", answer.text());
-        statuses.push(answer.status);
+        let response = with.send(existing).unwrap();
+        let is_done = response.status < 300 || (REFUSED_LATER.contains(&id) && matches!(response.status, 404 | 409));
+        assert!(is_done, "{id}: {}", response.text());
+        statuses.push(response.status);
         statuses
     }
 }
@@ -272,12 +272,12 @@ fn parts(topic: &str) -> Value {
 }
 
 /// A response without what differs between two requests anyway.
-fn comparable(answer: &Answer) -> String {
-    let mut body = answer.json();
-    let names = Vec::from_iter(answer.headers.iter().map(|(name, _)| name));
+fn comparable(response: &Answer) -> String {
+    let mut body = response.json();
+    let names = Vec::from_iter(response.headers.iter().map(|(name, _)| name));
     body["request_id"] = NULL;
     body["instance"] = NULL;
-    format!("{} {names:?} {body}", answer.status).replace("-none", "")
+    format!("{} {names:?} {body}", response.status).replace("-none", "")
 }
 
 fn print(name: &str, statuses: &[u16]) {
@@ -286,8 +286,8 @@ fn print(name: &str, statuses: &[u16]) {
     }
 }
 
-/// Each operation answers 401 without a valid credential and 403 without its right, the same for names that exist and
-/// that do not. It succeeds with the right that its documentation names.
+/// Each operation returns 401 without a valid credential and 403 without its permission, the same for names that exist
+/// and that do not. It succeeds with the permission that its documentation names.
 #[test]
 fn every_operation_needs_its_permission() {
     let table = Table::new();
@@ -319,7 +319,7 @@ fn every_operation_needs_its_permission() {
     }
 }
 
-/// A valid frame of each kind, for subscription 0, and the right that it needs itself.
+/// A valid frame of each kind, for subscription 0, and the permission that it needs itself.
 fn frame(op: &str, token: &str) -> (Value, &'static str) {
     let (mut frame, access) = match op {
         "subscribe" => (json!({"id": 1, "sub": 1, "topic": TOPIC, "from": {"at": "earliest"}}), "read topic"),
@@ -343,7 +343,7 @@ fn frame(op: &str, token: &str) -> (Value, &'static str) {
     (frame, access)
 }
 
-/// No frame is carried out without a valid credential, before or after `hello`, and none without its right.
+/// No frame is carried out without a valid credential, before or after `hello`, and none without its permission.
 #[test]
 fn every_frame_needs_its_permission() {
     let table = Table::new();
@@ -418,14 +418,14 @@ impl Table {
         let group = if template.contains("{queue}") { QUEUE } else { GROUP };
         let request = self.request((method, &path, operation), (TOPIC, group), &cursor);
 
-        let answer = self.scoped(if rule == ScopeRule::Refused { "" } else { "other" }).send(request).unwrap();
-        let text = answer.text();
+        let response = self.scoped(if rule == ScopeRule::Refused { "" } else { "other" }).send(request).unwrap();
+        let text = response.text();
         let secrets = [TOPIC, GROUP, QUEUE, &transaction, &format!(r#""id":"{key}""#)].map(|name| text.contains(name));
         let holds = match rule {
-            ScopeRule::WithinScope | ScopeRule::Refused => answer.status == 403,
-            ScopeRule::OwnState if path != template => answer.status == 404,
+            ScopeRule::WithinScope | ScopeRule::Refused => response.status == 403,
+            ScopeRule::OwnState if path != template => response.status == 404,
             // The examples of the document have such names.
-            _ => answer.status < 300 && (id == "getOpenApi" || !secrets.contains(&true)),
+            _ => response.status < 300 && (id == "getOpenApi" || !secrets.contains(&true)),
         };
         assert!(holds, "{id} is not {rule:?}: {text}");
     }

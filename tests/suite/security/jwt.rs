@@ -32,25 +32,25 @@ impl Node {
     }
 
     fn administer(&self, method: &str, target: &str, body: &Value) {
-        let answer = self.send(
+        let response = self.send(
             &self.admin,
             Request::new(method, target).header("content-type", "application/json").body(body.to_string()),
         );
-        assert!(answer.status < 300, "{}", answer.text());
+        assert!(response.status < 300, "{}", response.text());
     }
 
     /// The status, and the principal or why there is none.
     fn who(&self, token: &str) -> String {
-        let answer = self.send(token, Request::get("/v1/security/whoami"));
-        let body = answer.json();
+        let response = self.send(token, Request::get("/v1/security/whoami"));
+        let body = response.json();
         format!(
             "{} {}",
-            answer.status,
+            response.status,
             ["principal", "reason", "code"].iter().find_map(|field| body[field].as_str()).unwrap()
         )
     }
 
-    /// Asks until the answer is `expected`. Nothing else reports a fetch in the background.
+    /// Asks until the response is `expected`. Nothing else reports a fetch in the background.
     fn until_who(&self, token: &str, expected: &str) {
         self.process.until(&format!("the answer is {expected}"), || self.who(token) == expected);
     }
@@ -181,8 +181,8 @@ fn groups_have_acls() {
     );
     for (roles, status) in [(&["writers"][..], 200), (&[], 403), (&["local"], 403), (&["writers", "banned"], 403)] {
         let token = token_with(&issuer, "realm_access", json!({"roles": roles}));
-        let answer = node.send(&token, Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#));
-        assert_eq!(answer.status, status, "{roles:?}: {}", answer.text());
+        let response = node.send(&token, Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#));
+        assert_eq!(response.status, status, "{roles:?}: {}", response.text());
     }
 }
 

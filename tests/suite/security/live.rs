@@ -1,4 +1,4 @@
-//! Sockets, streams and long polls end with their credential or their right.
+//! Sockets, streams and long polls are closed when their credential stops being valid or their permission is removed.
 
 use std::time::Instant;
 
@@ -59,7 +59,7 @@ fn revocation_closes_only_the_sockets_of_its_token() {
     kept.iter_mut().for_each(|socket| assert_eq!(until(socket, &["records"])["records"][0]["value"], "after"));
 }
 
-/// A subscription, a member, a stream and a long poll end when their right is removed, and get no later record.
+/// A subscription, a member, a stream and a long poll end when their permission is removed, and get no later record.
 #[test]
 fn readers_end_with_their_permission() {
     let node = node_with(&["a", "b"], &[]);
@@ -90,8 +90,8 @@ fn readers_end_with_their_permission() {
     audited(&node.admin, 1, &json!({"operation": "openSocket", "principal": "User:alice", "outcome": "forbidden"}));
 }
 
-/// A socket is told before its token ends. With a new token it goes on, with the rights of that one; without one it is
-/// closed.
+/// A socket is told before its token ends. With a new token it goes on, with the permissions of that one; without one
+/// it is closed.
 #[test]
 fn sockets_renew_their_tokens() {
     let node = node_with(&["a", "b"], &[]);

@@ -1,4 +1,4 @@
-//! Accounts on real nodes: credentials, rights, tokens, quotas and the audit topic.
+//! Accounts on real nodes: credentials, permissions, tokens, quotas and the audit topic.
 
 mod addresses;
 mod audit;

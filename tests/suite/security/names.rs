@@ -1,4 +1,4 @@
-//! ACLs over HTTP, and the names that a caller may not know.
+//! ACLs over HTTP, and hiding resource names from clients that may not see them.
 
 use serde_json::{Value, json};
 use tidegate_tests::guarded::acl;
@@ -59,8 +59,8 @@ fn acls_decide_and_explain() {
     assert_eq!(read(&alice, "pay.in"), 403);
 }
 
-/// A caller with rights on one topic and one group finds no other name in any list, although its group reads another
-/// topic too.
+/// A caller with permissions on one topic and one group finds no other name in any list, although its group reads
+/// another topic too.
 #[test]
 fn other_names_appear_nowhere() {
     let node = node_with(&["own", "hidden"], &[]);
@@ -88,9 +88,9 @@ fn other_names_appear_nowhere() {
     );
     // Even with the cursor of another member, it neither reads nor commits that member's topics.
     for verb in ["poll", "heartbeat", "leave"] {
-        let answer =
+        let response =
             alice.call("POST", &format!("/v1/groups/shared/members/m/{verb}"), &json!({"cursor": cursor})).unwrap();
-        assert!(answer.status == 403 && !answer.text().contains("hidden"), "{verb}: {}", answer.text());
+        assert!(response.status == 403 && !response.text().contains("hidden"), "{verb}: {}", response.text());
     }
     let offsets = json!([{"topic": "hidden", "partition": 0, "next_offset": 0}]);
     for (method, target, body) in [
@@ -125,8 +125,13 @@ fn patterns_need_the_permission_on_all_their_matches() {
     ];
     for (number, (pattern, expected)) in cases.into_iter().enumerate() {
         let join: Value = json!({"topic_regex": pattern});
-        let answer = alice.call("PUT", &format!("/v1/groups/g{number}/members/m"), &join).unwrap();
-        assert_eq!(if answer.status == 201 { 200 } else { answer.status }, expected, "{pattern}: {}", answer.text());
+        let response = alice.call("PUT", &format!("/v1/groups/g{number}/members/m"), &join).unwrap();
+        assert_eq!(
+            if response.status == 201 { 200 } else { response.status },
+            expected,
+            "{pattern}: {}",
+            response.text()
+        );
     }
 }
 

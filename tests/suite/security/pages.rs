@@ -1,4 +1,4 @@
-//! What an `EventSource` needs to connect again: a ticket that lasts, and no error status for a passing refusal.
+//! What an `EventSource` needs to reconnect: a ticket that stays valid, and no error status for a transient failure.
 
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
@@ -86,13 +86,13 @@ async fn a_leaked_ticket_can_be_revoked() {
 
 /// Checks that an `EventSource` is told to come back, and that other clients get the error.
 fn is_put_off(caller: &Caller, target: &str, code: &str) {
-    let answer = caller.send(events(target).header("origin", "https://app.example")).unwrap();
-    let text = answer.text();
+    let response = caller.send(events(target).header("origin", "https://app.example")).unwrap();
+    let text = response.text();
     let wait_ms =
         text.strip_prefix("retry: ").and_then(|rest| rest.strip_suffix(&format!("\n: {code}\n\n"))?.parse().ok());
     assert!(matches!(wait_ms, Some(1_000..2_000_u32)), "{text}");
-    assert_eq!((answer.status, answer.header("content-type")), (200, Some("text/event-stream")));
-    assert_eq!(answer.header("access-control-allow-origin"), Some("https://app.example"));
+    assert_eq!((response.status, response.header("content-type")), (200, Some("text/event-stream")));
+    assert_eq!(response.header("access-control-allow-origin"), Some("https://app.example"));
     assert_eq!(caller.call("GET", target, &NULL).unwrap().code(), code);
 }
 

@@ -14,12 +14,12 @@ fn set(admin: &Caller, principal: &str, rate: &Value) {
 
 /// The quota that refuses a caller within 100 requests, and its `Retry-After`.
 fn refusal(caller: &Caller) -> Option<(String, u64)> {
-    let answer =
-        (0..100).map(|_| caller.call("GET", "/v1/limits", &NULL).unwrap()).find(|answer| answer.status == 429)?;
-    Some((answer.json()["quota"].as_str()?.to_owned(), answer.header("retry-after")?.parse().ok()?))
+    let response =
+        (0..100).map(|_| caller.call("GET", "/v1/limits", &NULL).unwrap()).find(|response| response.status == 429)?;
+    Some((response.json()["quota"].as_str()?.to_owned(), response.header("retry-after")?.parse().ok()?))
 }
 
-/// Each quota refuses its own user at once, and says for how long. A changed quota begins anew.
+/// Each quota refuses its own user at once, and says for how long. A changed quota starts over.
 #[test]
 fn quotas_refuse_their_users() {
     let node = node_with(&["t"], &[]);

@@ -44,7 +44,7 @@ fn assert_only_own(what: &str, text: &str) {
     assert!(text.contains("secret of ann") && text.matches("secret of").count() == 1, "{what}: {text}");
 }
 
-/// The operations that have this right in the contract, and so need a case here.
+/// The operations that have this permission in the contract, and so need a case here.
 fn operations_with(permission: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join("openapi/openapi.json")).unwrap();
     let document: Value = serde_json::from_str(&text).unwrap();
@@ -71,8 +71,8 @@ fn each_way_of_reading_has_only_own_records() {
         ("exportNdjson", "/export.ndjson", NULL),
     ] {
         let target = if target.is_empty() { "/v1/fetch".to_owned() } else { format!("{TOPIC}{target}") };
-        let answer = ann.call(if body.is_null() { "GET" } else { "POST" }, &target, &body).unwrap();
-        assert_only_own(&target, &answer.text());
+        let response = ann.call(if body.is_null() { "GET" } else { "POST" }, &target, &body).unwrap();
+        assert_only_own(&target, &response.text());
         tried.push(operation);
     }
     let readers = operations_with("Access: `read topic`");
@@ -164,8 +164,8 @@ fn no_way_of_writing_forges_a_name() {
         ]);
     }
     for request in requests {
-        let answer = ann.send(request).unwrap();
-        assert_eq!(answer.status, 403, "{}", answer.text());
+        let response = ann.send(request).unwrap();
+        assert_eq!(response.status, 403, "{}", response.text());
     }
 
     let mut socket = ann.socket().unwrap();

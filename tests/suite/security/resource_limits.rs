@@ -1,4 +1,4 @@
-//! One user takes all that it gets of a pool, and another one still works.
+//! When one user reaches the per-user limit of a resource, other users can still work.
 
 use std::io::{Read as _, Write};
 
@@ -20,7 +20,7 @@ fn two_users(arguments: &[&str]) -> (Guarded, [Caller; 2]) {
     (node, users)
 }
 
-/// Waits until the administrator sees that `greedy` holds so much of a pool.
+/// Waits until the administrator sees that `greedy` holds this much of a resource.
 fn holds(node: &Guarded, resource: &str, amount: impl std::ops::RangeBounds<u64>) {
     shown(&node.admin, "/v1/security/usage?principal=User:greedy", |usage| {
         let item = usage["items"].as_array().unwrap().iter().find(|item| item["resource"] == resource);
@@ -66,7 +66,7 @@ fn a_scoped_token_changes_no_producer_name() {
     page.must("POST", "/v1/producers", &NULL).unwrap();
 }
 
-/// The right to create topics does not end the restore of another user.
+/// The permission to create topics does not end the restore of another user.
 #[test]
 fn a_restore_is_finished_by_its_user() {
     let node = node_with(&[], &[]);
@@ -123,9 +123,9 @@ fn filters_leave_room_for_others() {
     let (node, [greedy, modest]) = two_users(&[]);
     let subscribes = |socket: &mut Socket, sub: u32| {
         socket.send(&json!({"op": "subscribe", "id": sub, "sub": sub, "topic": "t", "contains": "x"})).unwrap();
-        let answer = until(socket, &["ok", "error"]);
-        assert!(answer["op"] == "ok" || answer["problem"]["code"] == "overloaded", "{answer}");
-        answer["op"] == "ok"
+        let response = until(socket, &["ok", "error"]);
+        assert!(response["op"] == "ok" || response["problem"]["code"] == "overloaded", "{response}");
+        response["op"] == "ok"
     };
     let mut sockets: Vec<_> = (0..11).map(|_| greedy.mint(&json!({})).unwrap().socket().unwrap()).collect();
     assert!(!sockets.iter_mut().all(|socket| (0..100).all(|sub| subscribes(socket, sub))));
@@ -156,7 +156,7 @@ fn unfinished_bodies_leave_room_for_others() {
     assert_eq!(write(&modest, "t", &"x".repeat(50_000)), 200);
 }
 
-/// The response has more than the user's share. It is not one that its handler counts.
+/// The response exceeds the per-user limit. It is not one that its handler counts.
 #[test]
 fn any_large_response_counts() {
     let (_node, [greedy, _]) =

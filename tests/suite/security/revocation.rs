@@ -1,4 +1,4 @@
-//! What a credential leaves behind when it ends, and what a scope keeps apart.
+//! What remains after a credential expires or is revoked, and how token scopes isolate clients.
 
 use serde_json::{Value, json};
 use tidegate_tests::endpoint::Endpoint;

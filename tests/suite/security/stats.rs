@@ -1,10 +1,10 @@
-//! The figures and histories that a caller may not know.
+//! Statistics and their histories reveal nothing about resources that the client may not see.
 
 use serde_json::{Value, json};
 
 use super::{Caller, NULL, node_with, shown};
 
-/// The figures of a topic, a group and a node count only the groups and topics that the caller may describe.
+/// The statistics of a topic, a group and a node count only the groups and topics that the caller may describe.
 #[test]
 fn stats_count_only_what_the_caller_may_describe() {
     let node = node_with(&["own", "hidden"], &[]);

@@ -61,7 +61,7 @@ fn ticket(caller: &Caller, path: &str) -> String {
     caller.must("POST", "/v1/security/tickets", &json!({"path": path})).unwrap()["ticket"].as_str().unwrap().to_owned()
 }
 
-/// A ticket opens one path once, with the rights of its caller. No other credential is accepted in a URL.
+/// A ticket opens one path once, with the permissions of its caller. No other credential is accepted in a URL.
 #[test]
 fn tickets_are_the_only_credential_in_a_url() {
     let node = node_with(&["a", "b"], &[]);
@@ -75,11 +75,13 @@ fn tickets_are_the_only_credential_in_a_url() {
     assert_eq!([0, 1].map(|_| status(&nobody, &format!("{path}?offset=0&ticket={own}"))), [200, 401]);
     assert_eq!(status(&nobody, &format!("/v1/topics/b?ticket={}", ticket(&reader, "/v1/topics/b"))), 403);
     for name in ["ticket", "token", "access_token"] {
-        let answer = nobody.call("GET", &format!("{path}?{name}={}", reader.token), &NULL).unwrap();
+        let response = nobody.call("GET", &format!("{path}?{name}={}", reader.token), &NULL).unwrap();
         assert!(
-            answer.status == 401 && answer.text().contains("only a ticket") && !answer.text().contains(&reader.token),
+            response.status == 401
+                && response.text().contains("only a ticket")
+                && !response.text().contains(&reader.token),
             "{}",
-            answer.text()
+            response.text()
         );
     }
     let unused = ticket(&reader, path);

@@ -10,6 +10,7 @@ mod layers;
 mod runner;
 mod size;
 mod source;
+mod words;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -127,6 +128,31 @@ pub(crate) fn sources() -> BTreeMap<String, String> {
     }
     assert!(found.len() > 20, "the sources were not found");
     found
+}
+
+/// The paths of the Markdown documents for users and maintainers.
+fn documents() -> Vec<String> {
+    let mut documents = vec![
+        "README.md".to_owned(),
+        "README.zh-CN.md".to_owned(),
+        "CONTRIBUTING.md".to_owned(),
+        "SECURITY.md".to_owned(),
+        "web-console/README.md".into(),
+        "openapi/README.md".into(),
+        "findings/README.md".into(),
+        "examples/README.md".into(),
+        "CHANGELOG.md".into(),
+        "sdk/python/README.md".into(),
+        "sdk/typescript/README.md".into(),
+    ];
+    for folder in ["docs", "docs/guide", "docs/decisions"] {
+        let files =
+            fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        documents.extend(files.filter(|name| name.ends_with(".md")).map(|name| format!("{folder}/{name}")));
+    }
+    let examples = fs::read_dir(root().join("examples")).unwrap().map(|entry| entry.unwrap().path().join("README.md"));
+    documents.extend(examples.filter(|path| path.exists()).map(|path| path.display().to_string()));
+    documents
 }
 
 fn manifest(name: &str) -> toml::Table {
@@ -333,27 +359,7 @@ fn documents_name_what_exists() {
         "the rule can fail"
     );
     let mut complaints = Vec::new();
-    let mut documents = vec![
-        "README.md".to_owned(),
-        "README.zh-CN.md".to_owned(),
-        "CONTRIBUTING.md".to_owned(),
-        "SECURITY.md".to_owned(),
-        "web-console/README.md".into(),
-        "openapi/README.md".into(),
-        "findings/README.md".into(),
-        "examples/README.md".into(),
-        "CHANGELOG.md".into(),
-        "sdk/python/README.md".into(),
-        "sdk/typescript/README.md".into(),
-    ];
-    for folder in ["docs", "docs/guide", "docs/decisions"] {
-        let files =
-            fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        documents.extend(files.filter(|name| name.ends_with(".md")).map(|name| format!("{folder}/{name}")));
-    }
-    let examples = fs::read_dir(root().join("examples")).unwrap().map(|entry| entry.unwrap().path().join("README.md"));
-    documents.extend(examples.filter(|path| path.exists()).map(|path| path.display().to_string()));
-    for document in documents {
+    for document in documents() {
         let path = root().join(&document);
         let read = |target: &str| {
             let target = path.parent().unwrap().join(target);

@@ -1,4 +1,4 @@
-//! Authorities and certificates that are made for one test, and a client that uses them.
+//! Generates certificate authorities and certificates for a test, and provides a client that uses them.
 
 use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -100,9 +100,9 @@ impl Caller {
 
     /// The body of a response that must be successful.
     pub(super) fn must(&self, address: SocketAddr, request: &Request) -> Answer {
-        let answer = self.send(address, request).unwrap();
-        assert!(answer.status < 300, "{} {}", answer.status, answer.text());
-        answer
+        let response = self.send(address, request).unwrap();
+        assert!(response.status < 300, "{} {}", response.status, response.text());
+        response
     }
 
     /// The error of a request that must fail in TLS.

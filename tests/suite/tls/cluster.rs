@@ -114,7 +114,7 @@ fn the_client_calls_leaders_with_https() {
     let at = nodes.at;
     let caller = authority.caller(None);
     let is_ready =
-        |node| caller.send(at.client(node), &Request::get("/readyz")).is_ok_and(|answer| answer.status == 200);
+        |node| caller.send(at.client(node), &Request::get("/readyz")).is_ok_and(|response| response.status == 200);
     until("both nodes are ready", || is_ready(1) && is_ready(2));
     let topic = caller
         .must(at.client(1), &Request::json("/v1/topics", r#"{"name":"t","partitions":2,"replication_factor":1}"#))

@@ -156,8 +156,8 @@ fn plain_http_gets_advice() {
     for request in [Request::get("/livez"), Request::json("/v1/topics", vec![b' '; 32 << 20])] {
         let mut stream = connect(site.at).unwrap();
         stream.write_all(&request.bytes(site.at)).unwrap();
-        let answer = read_answer(&mut stream, false).unwrap();
-        assert_eq!((answer.status, answer.text().contains("use https://")), (400, true));
+        let response = read_answer(&mut stream, false).unwrap();
+        assert_eq!((response.status, response.text().contains("use https://")), (400, true));
     }
     let failures = || site.caller.metric(site.at, "tidegate_tls_handshake_failures_total");
     until("both are counted", || failures() >= 2);

@@ -1,4 +1,5 @@
-//! A backup has the committed records at their offsets, and no group is ahead of its results.
+//! A backup contains the committed records at their offsets, and no group's offsets are ahead of the output that was
+//! committed with them.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -114,7 +115,7 @@ fn other_records_are_noticed() {
             log.commit(&log.begin(&record("1", "b", 1)), 1);
         }
 
-        for (verb, words) in [("create", "does not go on"), ("restore", "records that are not in the backup")] {
+        for (verb, words) in [("create", "does not continue"), ("restore", "records that are not in the backup")] {
             let (code, _, err) = log.run(&["backup", verb, path]);
             assert!(code != Some(0) && err.contains(words), "{verb}: {err}");
         }

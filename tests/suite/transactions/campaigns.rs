@@ -10,7 +10,7 @@ fn no_reader_sees_an_anomaly() {
     transactions::run(&Plan::once(&[Event::Kill, Event::TopicAgain])).unwrap();
 }
 
-/// Each transfer is booked once on both sides, although workers and a node are killed and answers are lost.
+/// Each transfer is booked once on both sides, although workers and a node are killed and responses are lost.
 #[test]
 #[ignore = "make test-long"]
 fn a_bank_books_each_transfer_once() {

@@ -13,7 +13,7 @@ fn expecting(topic: &str, offset: u64, value: u64) -> Value {
     merged(part(topic, value), &json!({"partition": 0, "expected_offset": offset}))
 }
 
-/// The answer has a result for each record, and comes when all is visible. Values keep their bytes.
+/// The response has a result for each record, and comes when all is visible. Values keep their bytes.
 #[test]
 fn parts_and_offsets_are_committed_together() {
     let node = start();
@@ -112,15 +112,15 @@ fn wrong_requests_commit_nothing() {
 fn a_key_commits_once() {
     let node = start();
     let body = json!({"produce": [expecting("a", 0, 1), part("b", 2)]});
-    let answers = std::thread::scope(|scope| {
+    let responses = std::thread::scope(|scope| {
         let admin = &node.admin;
         [(); 6].map(|()| scope.spawn(|| keyed(admin, "k", &body))).map(|thread| thread.join().unwrap())
     });
-    let first = answers[0].json();
+    let first = responses[0].json();
     assert_fields(&first, &json!({"state": "committed"}));
-    assert!(answers.iter().all(|answer| answer.json()["produced"] == first["produced"]), "{answers:?}");
-    assert_eq!(answers.iter().filter(|answer| answer.header("idempotency-replayed").is_none()).count(), 1);
-    assert_eq!(answers[0].header("idempotency-window"), Some("600"));
+    assert!(responses.iter().all(|response| response.json()["produced"] == first["produced"]), "{responses:?}");
+    assert_eq!(responses.iter().filter(|response| response.header("idempotency-replayed").is_none()).count(), 1);
+    assert_eq!(responses[0].header("idempotency-window"), Some("600"));
 
     let node = node.restart(&[]).unwrap();
     let admin = &node.admin;
@@ -237,9 +237,9 @@ fn a_repetition_writes_nothing_after_its_results_are_dropped() {
     let name = post(admin, "/v1/transactional-ids/n", &Value::Null);
     let send = |key: u32, body: &str| {
         let request = Request::json(EXECUTE, body.to_owned()).header("idempotency-key", key.to_string());
-        let answer = admin.send(request).unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.text());
-        answer
+        let response = admin.send(request).unwrap();
+        assert_eq!(response.status, 200, "{}", response.text());
+        response
     };
     let small = merged(step("a", 0), &name).to_string();
     let first = send(0, &small).json();

@@ -15,9 +15,9 @@ fn directory_with_transactions() -> TempDir {
     let node = Process::start(data.path()).unwrap();
     let send = |request: Request, body: Value| {
         let request = request.header("content-type", "application/json").body(body.to_string());
-        let answer = request.send(node.address()).unwrap();
-        assert!(answer.status < 300, "{}", answer.text());
-        answer.json()
+        let response = request.send(node.address()).unwrap();
+        assert!(response.status < 300, "{}", response.text());
+        response.json()
     };
     let call = |method, target: &str, body| send(Request::new(method, target), body);
     let step = |text, next_offset| {

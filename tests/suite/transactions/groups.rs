@@ -9,7 +9,7 @@ use tidegate_tests::wait;
 use crate::groups::{partitions, texts};
 use crate::topic::{self, create_topic};
 
-/// A node with the group `g`. Each cursor is passed as the answer that has it.
+/// A node with the group `g`. Each cursor is passed as the response that has it.
 struct Copier {
     node: Process,
     data: TempDir,
@@ -38,9 +38,9 @@ impl Copier {
 
     #[track_caller]
     fn ok(&self, method: &str, path: &str, body: &Value) -> Value {
-        let answer = self.send(method, path, body);
-        assert!(answer.status < 300, "{}", answer.text());
-        answer.json()
+        let response = self.send(method, path, body);
+        assert!(response.status < 300, "{}", response.text());
+        response.json()
     }
 
     fn delete(&self, path: &str) -> Answer {
@@ -81,9 +81,9 @@ impl Copier {
 
     #[track_caller]
     fn refuses(&self, step: &Value, code: &str) -> Value {
-        let answer = self.send("POST", "/v1/transactions/execute", step);
-        assert_eq!(answer.json()["code"], code, "{}", answer.text());
-        answer.json()
+        let response = self.send("POST", "/v1/transactions/execute", step);
+        assert_eq!(response.json()["code"], code, "{}", response.text());
+        response.json()
     }
 
     /// Begins a transaction with one step, and returns its path.
@@ -103,7 +103,7 @@ impl Copier {
     }
 }
 
-/// A worker has lost an answer. Neither the same request nor one with more records copies the input again.
+/// A worker has lost a response. Neither the same request nor one with more records copies the input again.
 #[test]
 fn a_worker_copies_each_record_once() {
     let copier = Copier::start();

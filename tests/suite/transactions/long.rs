@@ -1,4 +1,4 @@
-//! Transactions of several requests.
+//! Transactions that span several requests.
 
 use super::*;
 

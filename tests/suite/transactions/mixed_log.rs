@@ -37,9 +37,9 @@ impl Log {
 
     #[track_caller]
     pub(super) fn call(self, method: &str, target: &str, body: &Value) -> Value {
-        let answer = self.send(method, target, body);
-        assert!(answer.status < 300, "{method} {target}: {}", answer.text());
-        answer.json()
+        let response = self.send(method, target, body);
+        assert!(response.status < 300, "{method} {target}: {}", response.text());
+        response.json()
     }
 
     /// Gets a resource of the partition.
@@ -80,7 +80,7 @@ impl Log {
         self.until_marked(|| self.call("POST", &format!("{path}/abort"), &json!({})));
     }
 
-    /// On a slow disk, the answer to `end` comes before the marker.
+    /// On a slow disk, the response to `end` comes before the marker.
     fn until_marked(self, end: impl FnOnce() -> Value) {
         let latest = || self.get("offsets").json()["latest_offset"].as_u64().unwrap();
         let before = latest();

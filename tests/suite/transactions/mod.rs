@@ -33,7 +33,7 @@ fn create_topics(admin: &Caller) {
     }
 }
 
-/// The JSON of the answer, which may be a problem.
+/// The JSON of the response, which may be a problem.
 fn post(caller: &Caller, target: &str, body: &Value) -> Value {
     caller.call("POST", target, body).unwrap().json()
 }
@@ -79,7 +79,7 @@ fn listed(caller: &Caller, query: &str) -> Vec<String> {
     all.map(|described| described["transaction_id"].as_str().unwrap().to_owned()).collect()
 }
 
-/// A long transaction, and the caller of its requests. Each returns the JSON of its answer.
+/// A long transaction, and the caller of its requests. Each returns the JSON of its response.
 struct Long {
     id: String,
     caller: Caller,

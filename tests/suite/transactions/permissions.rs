@@ -1,4 +1,4 @@
-//! Who may use a transaction, its parts and its name.
+//! The permissions needed for a transaction, its parts and its transactional id.
 
 use tidegate_tests::http::Request;
 
@@ -8,7 +8,7 @@ use crate::security::audited;
 
 const WRITER: [&str; 1] = ["allow write topic a"];
 
-/// Each part needs its right, at each step. A refusal is audited, and does not tell whether the topic exists.
+/// Each part needs its permission, at each step. A refusal is audited, and does not tell whether the topic exists.
 #[test]
 fn each_part_needs_its_permission() {
     let node = start();

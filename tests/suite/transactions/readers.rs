@@ -101,9 +101,9 @@ fn check_fetches(log: Log) {
     let statuses: Vec<_> = (0..10).map(|offset| log.get(&format!("records/{offset}")).status).collect();
     assert_eq!(statuses, [200, 404, 200, 404, 200, 404, 404, 404, 416, 416]);
 
-    let answer = log.get("batches");
-    assert_eq!(["next-offset", "last-stable-offset"].map(|name| answer.header(name)), [Some("8"); 2]);
-    let batches = StoredBatches::new(answer.body.into()).map(|batch| batch.unwrap().header);
+    let response = log.get("batches");
+    assert_eq!(["next-offset", "last-stable-offset"].map(|name| response.header(name)), [Some("8"); 2]);
+    let batches = StoredBatches::new(response.body.into()).map(|batch| batch.unwrap().header);
     assert_eq!(Vec::from_iter(batches.filter(|it| !it.is_control()).map(|it| it.base_offset)), [0, 2, 4]);
 }
 
@@ -208,8 +208,8 @@ fn on_one_node_and_after_a_restart() {
     assert_eq!([log.read(""), log.read("tail=2"), streamed(log, "at=state")], ["abcd", "cd", "acd"]);
 }
 
-/// The leader, a follower and a node without a replica give the same answers. Each wakes its readers at a commit, and
-/// has the records of a commit that was answered as visible.
+/// The leader, a follower and a node without a replica give the same responses. Each wakes its readers at a commit, and
+/// has the records of a commit that was reported as visible.
 #[test]
 fn through_each_node() {
     let nodes = Nodes::running(3).unwrap();
@@ -288,7 +288,7 @@ fn markers_have_no_age() {
     assert!(lag["partitions"][0]["lag_seconds"].as_f64().is_some_and(|age| age < 3_600.0), "{lag}");
 }
 
-/// A repeated produce gets its first answer, although an open transaction hides its record.
+/// A repeated produce gets its first response, although an open transaction hides its record.
 #[test]
 fn a_repeated_produce_has_its_timestamps() {
     let (_data, _node, log) = start(&[]);
@@ -413,9 +413,9 @@ fn scattered_batches_are_sent_from_memory() {
 
         let copied = || http::metric(node.address(), "tidegate_fetch_bytes_total{path=\"copy\"}").unwrap();
         let before = copied();
-        let answer = log.get(&format!("batches?offset={offset}"));
-        assert_eq!(answer.header("next-offset"), Some("87"));
-        assert!(answer.body == wanted, "{path}: {} of {} bytes", answer.body.len(), wanted.len());
+        let response = log.get(&format!("batches?offset={offset}"));
+        assert_eq!(response.header("next-offset"), Some("87"));
+        assert!(response.body == wanted, "{path}: {} of {} bytes", response.body.len(), wanted.len());
         assert_eq!(copied() > before, path == "copy", "{path}");
     }
 }

@@ -1,4 +1,4 @@
-//! Transactions as frames.
+//! Transactions over a WebSocket.
 
 use tidegate_tests::http::Request;
 use tidegate_tests::live::Socket;
@@ -45,7 +45,7 @@ fn send_together(socket: &mut Socket, frames: &[Value]) {
     socket.inner.flush().unwrap();
 }
 
-/// Frames run in order without waiting for answers. A key is known on both transports, and answers keep their size.
+/// Frames run in order without waiting for responses. A key is known on both transports, and responses keep their size.
 #[test]
 fn frames_run_in_order() {
     let node = start();
@@ -67,18 +67,18 @@ fn frames_run_in_order() {
 
     let large = json!({"produce": [{"topic": "b", "records": vec![json!({"value": 0}); 1_000]}, part("a", 3)]});
     let first = admin.send(Request::json(EXECUTE, large.to_string()).header("idempotency-key", "k")).unwrap().json();
-    let mut answers =
+    let mut responses =
         vec![ask(socket, &frame("execute", 5, &merged(json!({"idempotency_key": "k"}), &large)), "committed")];
-    while answers.last().unwrap()["more"] == true {
-        answers.push(expect(socket, "committed"));
+    while responses.last().unwrap()["more"] == true {
+        responses.push(expect(socket, "committed"));
     }
 
-    let results = |answers: &[Value]| {
-        let parts = answers.iter().flat_map(|answer| answer["produced"].as_array().unwrap());
+    let results = |responses: &[Value]| {
+        let parts = responses.iter().flat_map(|response| response["produced"].as_array().unwrap());
         Vec::from_iter(parts.flat_map(|part| part["results"].as_array().unwrap()).cloned())
     };
-    assert_eq!(results(&answers), results(&[first]));
-    assert_eq!(answers[0]["duplicate"], true);
+    assert_eq!(results(&responses), results(&[first]));
+    assert_eq!(responses[0]["duplicate"], true);
     assert!(socket.largest <= 32_768, "{}", socket.largest);
 }
 
@@ -150,7 +150,7 @@ fn a_commit_covers_earlier_frames() {
     assert_eq!(committed_offset(admin), 2);
 }
 
-/// A commit is the `ack` of its cursor, also of a revocation. It has no second answer.
+/// A commit is the `ack` of its cursor, also of a revocation. It has no second response.
 #[test]
 fn a_commit_passes_revoked_partitions_on() {
     let node = start();

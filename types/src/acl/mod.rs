@@ -1,4 +1,4 @@
-//! The terms of ACLs: operations, types of resources, patterns, permissions and templates.
+//! The building blocks of ACLs: operations, resource types, pattern types, permission types and templates.
 //!
 //! The metadata stores the names of the variants, and the HTTP API shows them, so they are never renamed.
 
@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a caller does with a resource.
+/// An operation on a resource that an ACL can allow or deny.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
@@ -16,7 +16,7 @@ pub enum Operation {
     All,
     /// Fetching from a topic; joining a group and committing its offsets.
     Read,
-    /// Producing to a topic; running transactions under a name.
+    /// Producing to a topic; running transactions under a transactional id.
     Write,
     /// Creating a topic.
     Create,
@@ -33,7 +33,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// The name in JSON.
+    /// The operation's name in the JSON API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::All => "all",
@@ -59,7 +59,7 @@ impl Operation {
     }
 }
 
-/// The type of a resource.
+/// The type of resource that an ACL applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceType {
@@ -69,12 +69,12 @@ pub enum ResourceType {
     Group,
     /// The cluster.
     Cluster,
-    /// The name of a producer of transactions.
+    /// The name of a transactional producer.
     TransactionalId,
 }
 
 impl ResourceType {
-    /// The name in JSON.
+    /// The resource type's name in the JSON API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Topic => "topic",
@@ -95,32 +95,33 @@ pub enum PatternType {
     Prefixed,
 }
 
-/// The effect of an ACL.
+/// Whether an ACL allows or denies its operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
-    /// It allows its operation, unless another ACL denies it.
+    /// Allows the operation, unless another ACL denies it.
     Allow,
-    /// It denies its operation.
+    /// Denies the operation.
     Deny,
 }
 
-/// The ACLs of a common role.
+/// A predefined set of ACLs for a common kind of client, such as a producer or a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Template {
-    /// Writes to topics.
+    /// The ACLs for a client that writes to topics.
     Producer,
-    /// Reads topics as a member of groups.
+    /// The ACLs for a client that reads topics as a member of consumer groups.
     Consumer,
-    /// Reads topics without a group.
+    /// The ACLs for a client, such as a web page, that reads topics without a consumer group.
     BrowserTail,
-    /// Manages the cluster, all topics and all groups. It reads and writes no records, but it can change ACLs.
+    /// The ACLs for managing the cluster, all topics and all groups. They do not allow reading or writing records, but
+    /// do allow changing ACLs.
     Operator,
 }
 
 impl Template {
-    /// The operations that it allows, each with the type of its resources.
+    /// The operations that the template allows, each with its resource type.
     pub const fn permissions(self) -> &'static [(ResourceType, Operation)] {
         use {Operation as O, ResourceType as R};
         match self {
@@ -139,7 +140,7 @@ impl Template {
     }
 }
 
-/// Writes the values of these types as the API does.
+/// Implements `Display` for these types, using the same names as the JSON API.
 macro_rules! display_as_serialized {
     ($($name:ty),*) => {$(
         impl fmt::Display for $name {

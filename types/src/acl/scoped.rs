@@ -1,28 +1,31 @@
-//! What a token with a scope may do in each operation. An operation that is not listed here is refused.
+//! Defines how each API operation treats a token with a scope. Such a token cannot use an operation that is not listed.
 
-/// Where an operation is offered.
+/// The protocol that offers an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// By its `operationId`.
+    /// An HTTP operation, identified by its `operationId`.
     Http,
-    /// By the `op` of its frame.
+    /// A WebSocket frame, identified by its `op`.
     Socket,
-    /// By the name of its request.
+    /// A Kafka request, identified by its name.
     Kafka,
 }
 
-/// How an operation treats a token with a scope.
+/// How an API operation treats a scoped token, that is, an access token that is restricted to certain actions and
+/// resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ScopeRule {
-    /// It shows no topic, group or user, and changes none.
+    /// The operation is allowed whatever the token's scope is, because the operation neither reveals nor changes any
+    /// topic, group or user.
     Open,
-    /// The response leaves out what is outside the scope.
+    /// The operation is allowed, but its response omits the resources that the token's scope does not cover.
     Filtered,
-    /// The scope must have the action, and each resource that the request uses.
+    /// The operation is allowed only if the token's scope includes the action and every resource that the request uses.
     WithinScope,
-    /// It reaches only the token and its descendants, its connection, and what was begun with the same scope.
+    /// The operation is allowed, because it affects only the token itself, tokens created from it, its connection, and
+    /// work started with the same scope.
     OwnState,
-    /// No scope allows it.
+    /// A token with a scope can never use the operation.
     Refused,
 }
 
@@ -87,7 +90,7 @@ const KAFKA: &[(ScopeRule, &str)] = &[
 ];
 
 impl ScopeRule {
-    /// The rule of an operation; `None` if nobody has stated one.
+    /// Returns how an API operation treats scoped (restricted) tokens; `None` if the operation is not listed.
     pub fn of(protocol: Protocol, operation: &str) -> Option<Self> {
         let rules = match protocol {
             Protocol::Http => HTTP,

@@ -1,4 +1,4 @@
-//! Building a batch from records.
+//! Builds a record batch from encoded records.
 
 use super::header::{BatchHeader, TRANSACTIONAL_BIT};
 use super::record_batch::RecordBatch;
@@ -7,7 +7,8 @@ use crate::producer_id::ProducerSequence;
 use crate::record::set::RecordSet;
 use crate::varint;
 
-/// Joins record sets into one batch. A set is never split.
+/// Builds one batch from the records of one or more produce requests. A request's record set is never split across
+/// batches.
 #[derive(Debug)]
 pub struct BatchBuilder {
     bytes: Vec<u8>,
@@ -54,18 +55,18 @@ impl BatchBuilder {
         }
     }
 
-    /// The batch, not compressed, from this producer. It must have a record.
+    /// Returns the uncompressed batch, with `producer` in its header. The batch must not be empty.
     pub fn finish_for(self, producer: ProducerSequence) -> RecordBatch {
         RecordBatch::new(self.header().with_producer(Some(producer)), self.bytes)
     }
 
-    /// The batch, not compressed, as a part of this producer's transaction. It must have a record.
+    /// Returns the uncompressed batch, marked as part of `producer`'s transaction. The batch must not be empty.
     pub fn finish_transactional(self, producer: ProducerSequence) -> RecordBatch {
         let header = BatchHeader { attributes: TRANSACTIONAL_BIT, ..self.header() };
         RecordBatch::new(header.with_producer(Some(producer)), self.bytes)
     }
 
-    /// The batch, not compressed. It must have a record.
+    /// Returns the uncompressed batch, which must not be empty.
     pub fn finish(self) -> RecordBatch {
         RecordBatch::new(self.header(), self.bytes)
     }

@@ -1,4 +1,4 @@
-//! Batches that keep their offsets: copies from another log, as a restore writes them.
+//! Validates batches that a restore copies from another log. Such copies keep their original offsets.
 //!
 //! Compaction leaves gaps: records are missing within a batch, and whole batches are missing between two others. A new
 //! log must have no gaps between its batches: no CRC covers offsets, so a gap there counts as damage. Therefore a batch
@@ -15,7 +15,8 @@ use crate::record::Record;
 
 /// The timestamp of batches and records without one, as in Kafka.
 const NO_TIMESTAMP: i64 = -1;
-/// The most offsets that the copies of one request may span. Offsets within a segment have 31 bits.
+/// The maximum number of offsets that the batches in one restore request may span, because offsets within a segment
+/// have 31 bits.
 pub const COPIED_OFFSETS_MAX: u64 = i32::MAX as u64;
 
 impl StoredBatch {
@@ -36,9 +37,9 @@ impl StoredBatch {
 }
 
 impl SequencedBatch {
-    /// A batch without records that covers the offsets from `first` to `last`, written in `epoch`. It has the producer
-    /// of the batch that it replaces, if there is one. `None` if `last` is before `first`, or 2³¹ or more offsets after
-    /// it.
+    /// A batch without records that covers the offsets from `first` to `last`, with leader epoch `epoch`. It has the
+    /// producer of the batch that it replaces, if there is one. `None` if `last` is before `first`, or 2³¹ or more
+    /// offsets after it.
     pub fn without_records(
         first: Offset,
         last: Offset,
@@ -53,9 +54,9 @@ impl SequencedBatch {
 }
 
 impl RecordBatch {
-    /// Checks a batch from another log that is to be written at the same offsets: CRC, lengths, ascending offsets, the
-    /// largest timestamp and bounds. Records may be missing. The result has no producer. `check` gets each record and
-    /// may refuse it.
+    /// Validates a batch that a restore copies from another log at its original offsets. Checks the CRC, lengths,
+    /// ascending offsets, and timestamps. Offset gaps from compaction are allowed. The producer id is removed from the
+    /// result. `check` is called for each record and may reject it.
     ///
     /// # Errors
     /// The first error in the format, or the first record that is refused.
@@ -70,7 +71,7 @@ impl RecordBatch {
             return Err(BatchError::Header("it has more records than offsets"));
         }
         if header.record_count == 0 && batch.bytes.len() > BATCH_HEADER_BYTES {
-            return Err(BatchError::Header("bytes follow although it has no records"));
+            return Err(BatchError::Header("it has no records, but has trailing bytes"));
         }
         let mut before = None;
         let mut max_timestamp = i64::MIN;
@@ -90,31 +91,34 @@ impl RecordBatch {
                 Ok(())
             })?;
             if max_timestamp != header.max_timestamp {
-                return Err(BatchError::Header("the max timestamp is not the largest of the records'"));
+                return Err(BatchError::Header("the max timestamp is not the largest record timestamp"));
             }
         }
         Ok(Self { header, bytes: batch.bytes.clone(), keeps_offset: true }.without_producer())
     }
 
-    /// The offset at which a copy must be written; `None` if the batch gets the next offset of the log.
+    /// The offset at which a batch copied from another log must be written; `None` if the batch gets the next offset of
+    /// the log.
     pub fn kept_offset(&self) -> Option<Offset> {
         self.keeps_offset.then(|| self.header.first_offset())
     }
 
-    /// The number of offsets that the batch covers. In a copy, compaction may have removed the records of some of them.
+    /// The number of offsets that the batch covers. This can exceed the record count if the batch was copied from a
+    /// compacted log.
     pub fn offset_count(&self) -> u64 {
         u64::from(self.header.last_offset_delta.unsigned_abs()) + 1
     }
 }
 
-/// Copies may have no timestamp. Any other one must be a number that JSON can hold.
+/// Checks the timestamp of a record copied from another log. It must be −1 (no timestamp) or between 0 and 2⁵³ − 1, so
+/// that JSON can represent it exactly.
 fn check_timestamp(record: &Record<'_>) -> Result<(), &'static str> {
     let is_valid = (NO_TIMESTAMP..=Offset::MAX.to_i64()).contains(&record.timestamp.millis());
     if is_valid { Ok(()) } else { Err("its timestamp is out of range") }
 }
 
-/// Makes the copies contiguous from `expected` on: batches without records fill the gaps before, between and after
-/// them.
+/// Makes batches copied from another log cover every offset from `expected` on, by filling the gaps before, between and
+/// after them with empty batches.
 ///
 /// # Errors
 /// [`BatchError::Rule`] if a batch overlaps the previous one or begins before `expected`; if the copies span more than
@@ -135,10 +139,11 @@ pub fn chain_copies(expected: Offset, copies: Vec<RecordBatch>) -> Result<Vec<Re
             .header
             .last_offset()
             .checked_add(1)
-            .ok_or(BatchError::Rule("no offset would be left after the batch"))?;
+            .ok_or(BatchError::Rule("the batch ends at the largest offset, so no offset would be left after it"))?;
         if after.since(expected) > COPIED_OFFSETS_MAX {
             return Err(BatchError::Rule(
-                "the batches end more than 2^31 - 1 offsets after expected_offset: fill that gap first",
+                "the batches end more than 2^31 - 1 offsets after expected_offset: fill that gap first \
+                 by sending batches without records",
             ));
         }
         end = after;

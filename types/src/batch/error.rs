@@ -1,31 +1,31 @@
-//! Errors in record batches.
+//! The errors that parsing or validating a record batch can return.
 
 use crate::compression::CompressionError;
 use crate::error_code::ErrorCode;
 
-/// An error in a batch.
+/// Why a record batch could not be parsed or was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The batch is incomplete.
-    #[error("the batch is cut short: {have} of {needed} bytes")]
+    #[error("the batch is cut short: {have} of {needed} bytes are present")]
     Truncated {
-        /// The size according to the header.
+        /// The size that the batch should have according to its header, in bytes.
         needed: usize,
-        /// The number of bytes that are there.
+        /// The number of bytes of the batch that are actually present.
         have: usize,
     },
-    /// The version is not 2.
-    #[error("the batch has magic {0}, not 2: clients write version 2 for Kafka 0.11 and later")]
+    /// The batch's format version (magic byte) is not 2.
+    #[error("the batch has magic {0}, not 2: use a client that writes the record format of Kafka 0.11 and later")]
     Magic(u8),
     /// The length in the header is too small or too large.
-    #[error("the batch states an impossible length of {0}")]
+    #[error("the batch states an impossible length of {0} bytes in its header")]
     Length(i32),
     /// The checksum is wrong.
-    #[error("the batch's CRC is {stored:#010x}, its bytes give {computed:#010x}")]
+    #[error("the batch's CRC is {stored:#010x}, but the computed CRC is {computed:#010x}, so the batch is corrupt")]
     Crc {
         /// The checksum in the header.
         stored: u32,
-        /// The checksum of the bytes.
+        /// The checksum computed from the batch's bytes.
         computed: u32,
     },
     /// A field of the header is wrong.
@@ -36,30 +36,31 @@ pub enum BatchError {
     Record {
         /// The record's index in the batch.
         index: usize,
-        /// The error.
+        /// What is wrong with the record.
         reason: &'static str,
     },
     /// The records cannot be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// Records break rules of the topic or for clients: their indexes, in order, and the broken rules.
+    /// Some records are well-formed but not allowed, either in this topic or from a client. Lists each such record's
+    /// index and the reason, in order.
     #[error("{}", describe(.0))]
     Refused(Vec<(usize, &'static str)>),
-    /// The batch as a whole breaks a rule of the topic or for clients.
+    /// The batch is well-formed but not allowed, either in this topic or from a client. The text gives the reason.
     #[error("{0}")]
     Rule(&'static str),
     /// The batch is larger than the topic's `max.message.bytes`.
-    #[error("the batch has {actual} bytes, more than max.message.bytes = {limit}")]
+    #[error("the batch has {actual} bytes, more than max.message.bytes = {limit}; send smaller batches")]
     TooLarge {
-        /// Size in bytes.
+        /// The size of the rejected batch, in bytes.
         actual: usize,
-        /// The topic's limit.
+        /// The topic's `max.message.bytes`.
         limit: usize,
     },
 }
 
 impl BatchError {
-    /// The code in the answer to a client.
+    /// The error code to return to the client.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Truncated { .. }
@@ -77,5 +78,5 @@ impl BatchError {
 
 fn describe(refused: &[(usize, &'static str)]) -> String {
     let first = refused.first().map(|(index, reason)| format!("record {index}: {reason}")).unwrap_or_default();
-    if refused.len() > 1 { format!("{} records break rules; the first: {first}", refused.len()) } else { first }
+    if refused.len() > 1 { format!("{} records are invalid; the first error: {first}", refused.len()) } else { first }
 }

@@ -1,5 +1,5 @@
-//! Batches of chosen records of a log, for readers. As after compaction, they can begin below their first record and
-//! have gaps.
+//! Builds batches for readers from selected records of a log. Like compacted batches, they can have offset gaps and a
+//! base offset below their first record.
 
 use super::builder::put_record;
 use super::header::BatchHeader;
@@ -9,12 +9,14 @@ use crate::record::{Record, put_bytes};
 use crate::time::Timestamp;
 use crate::varint;
 
-/// The base of encoded records. Any run of them becomes a batch without being encoded again.
+/// The base offset and timestamp against which records are encoded. Any consecutive run of such records can form a
+/// batch without being encoded again.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchBase {
-    /// At most the offset of the first record.
+    /// The offset to which the records' offset deltas are relative. It must not exceed the first record's offset.
     pub base_offset: Offset,
-    /// Any timestamp. One near those of the records keeps them short.
+    /// The timestamp to which the records' timestamp deltas are relative. Any value works, but one close to the
+    /// records' timestamps keeps their deltas short.
     pub base_timestamp: Timestamp,
 }
 

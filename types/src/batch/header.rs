@@ -19,30 +19,31 @@ pub(super) const CONTROL_BIT: i16 = 1 << 5;
 pub(super) const DELETE_HORIZON_BIT: i16 = 1 << 6;
 const KNOWN_BITS: i16 = 0x7f;
 
-/// The header's fields. [`BatchHeader::parse`] says which of them are checked.
+/// The header of a Kafka record batch (format version 2). [`BatchHeader::parse`] says which fields are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record, also if compaction has removed that record.
+    /// Offset of the first record, even if compaction has removed that record.
     pub base_offset: i64,
-    /// Bytes after this field.
+    /// The size of the rest of the batch after this field, in bytes.
     pub length: i32,
     /// Epoch of the leader that wrote the batch.
     pub leader_epoch: i32,
     /// CRC-32C of everything from byte 21 on.
     pub crc: u32,
-    /// Codec, timestamp type, transactional, control, delete horizon.
+    /// Bit flags for the compression codec and timestamp type, and for whether the batch is transactional, is a control
+    /// batch or has a delete horizon.
     pub attributes: i16,
     /// Last offset − base offset.
     pub last_offset_delta: i32,
     /// The timestamp, in ms, that the records' timestamp deltas are relative to.
     pub base_timestamp: i64,
-    /// The largest timestamp, in ms; with `LogAppendTime` every record has it.
+    /// The largest record timestamp, in ms. With `LogAppendTime`, it is the timestamp of every record in the batch.
     pub max_timestamp: i64,
-    /// Negative: none.
+    /// The id of the idempotent or transactional producer; negative if there is none.
     pub producer_id: i64,
-    /// Negative: none.
+    /// The producer's epoch; negative if the batch has no producer id.
     pub producer_epoch: i16,
-    /// Negative: none.
+    /// The sequence number of the first record; negative if the batch has no producer id.
     pub base_sequence: i32,
     /// The number of records.
     pub record_count: i32,
@@ -138,30 +139,30 @@ impl BatchHeader {
         self
     }
 
-    /// Bytes of the whole batch.
+    /// The size of the whole batch in bytes, including its header.
     pub fn total_bytes(&self) -> usize {
         // `parse` refuses a negative length.
         usize::try_from(self.length).unwrap_or(0) + LENGTH_OVERHEAD
     }
 
-    /// The offset of the first record.
+    /// The batch's base offset: the offset of its first record, even if compaction has removed that record.
     pub fn first_offset(&self) -> Offset {
         Offset::from_i64(self.base_offset).unwrap_or(Offset::ZERO)
     }
 
-    /// The offset of the last record.
+    /// The offset of the batch's last record, even if compaction has removed that record.
     pub fn last_offset(&self) -> Offset {
         Offset::from_i64(self.base_offset + i64::from(self.last_offset_delta)).unwrap_or(Offset::MAX)
     }
 
-    /// The producer of the batch. `None` if one of the three fields is negative, as in Kafka.
+    /// The batch's producer id, epoch and base sequence; `None` if any of them is negative, as in Kafka.
     pub fn producer(&self) -> Option<ProducerSequence> {
         let producer =
             ProducerSequence { id: self.producer_id, epoch: self.producer_epoch, sequence: self.base_sequence };
         (producer.id >= 0 && producer.epoch >= 0 && producer.sequence >= 0).then_some(producer)
     }
 
-    /// The same header with another producer; `None` removes it.
+    /// Returns the header with its producer id, epoch and sequence replaced. `None` clears them.
     #[must_use]
     pub(super) fn with_producer(self, producer: Option<ProducerSequence>) -> Self {
         let ProducerSequence { id, epoch, sequence } =
@@ -174,7 +175,8 @@ impl BatchHeader {
         Codec::from_attributes(self.attributes).unwrap_or_default()
     }
 
-    /// Whether the batch holds a marker, for example of a transaction's end, and no records for readers.
+    /// Whether this is a control batch, such as a transaction's commit or abort marker, which has no records for
+    /// consumers.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
@@ -184,24 +186,24 @@ impl BatchHeader {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether every record has the time of writing, `max_timestamp`, as its timestamp.
+    /// Whether the timestamp type is `LogAppendTime`, in which case every record has the timestamp `max_timestamp`.
     pub fn is_append_time(&self) -> bool {
         self.attributes & TIMESTAMP_TYPE_BIT != 0
     }
 
-    /// The same header, with `millis` as the timestamp of every record.
+    /// Returns the header with the timestamp type `LogAppendTime`, and `millis` as the timestamp of every record.
     #[must_use]
     pub(super) fn with_append_time(self, millis: i64) -> Self {
         Self { attributes: self.attributes | TIMESTAMP_TYPE_BIT, max_timestamp: millis, ..self }
     }
 
-    /// Refuses attributes that only the node may set, and unknown ones.
+    /// Rejects a client's batch if its attributes have unknown bits, or flags that only the server may set.
     pub(super) fn check_client_attributes(&self) -> Result<(), BatchError> {
         if self.attributes & !KNOWN_BITS != 0 {
             return Err(BatchError::Header("unknown bits in its attributes"));
         }
         if self.is_control() {
-            return Err(BatchError::Rule("control batches are written by the node alone"));
+            return Err(BatchError::Rule("control batches can be written only by the node"));
         }
         if self.is_transactional() {
             return Err(BatchError::Rule("the batch belongs to a transaction, and only the node writes such batches"));

@@ -1,4 +1,4 @@
-//! The bytes of a record batch, version 2, as in Kafka. Only this module knows them.
+//! Encodes and decodes Kafka's record batch format, version 2. No other module depends on the byte layout.
 //!
 //! ```text
 //!  0        8       12      16 17    21 23     27        35        43        51   53    57     61

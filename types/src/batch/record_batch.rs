@@ -1,4 +1,4 @@
-//! Batches on their way to a log: complete but for their offsets, and then with them.
+//! The two forms of a batch on the write path: before and after the log assigns its offsets.
 
 use bytes::Bytes;
 
@@ -11,10 +11,10 @@ use crate::offset::{LeaderEpoch, Offset};
 use crate::producer_id::ProducerSequence;
 use crate::time::Timestamp;
 
-/// The leading bytes that the log sets: offset, length and leader epoch.
+/// The number of bytes at the start of a batch that the log sets on append: base offset, length and leader epoch.
 const SEQUENCED_BYTES: usize = 16;
 
-/// A batch that was checked to its last byte, or built here. Only its offsets are missing.
+/// A batch that was fully validated or was built by the node. Only its offsets are missing.
 #[derive(Debug, Clone)]
 pub struct RecordBatch {
     pub(super) header: BatchHeader,
@@ -24,7 +24,8 @@ pub struct RecordBatch {
 }
 
 impl RecordBatch {
-    /// The batch that has `header` and, from byte 61 of `bytes` on, these records.
+    /// Creates a batch by writing `header` over the first 61 bytes of `bytes`. The remaining bytes are the encoded
+    /// records.
     pub(super) fn new(header: BatchHeader, mut bytes: Vec<u8>) -> Self {
         let header = header.write_to(&mut bytes);
         Self { header, bytes: bytes.into(), keeps_offset: false }
@@ -70,13 +71,13 @@ impl RecordBatch {
         self.header.producer()
     }
 
-    /// The same records from another producer.
+    /// Returns the batch with its producer id, epoch and sequence set to `producer`.
     #[must_use]
     pub fn with_producer(self, producer: ProducerSequence) -> Self {
         Self::new(self.header.with_producer(Some(producer)), self.bytes.into())
     }
 
-    /// The same records without a producer.
+    /// Returns the batch with its producer id, epoch and sequence cleared.
     #[must_use]
     pub fn without_producer(self) -> Self {
         let header = self.header.with_producer(None);
@@ -98,11 +99,11 @@ impl RecordBatch {
         }
     }
 
-    /// The same records, compressed with `codec`. The batch stays as it is if it would become larger than `bytes_max`,
-    /// and if it is a copy or a marker.
+    /// Returns the batch compressed with `codec`. The batch is returned unchanged if it would become larger than
+    /// `bytes_max`, was copied from another log, or is a transaction marker.
     ///
     /// # Errors
-    /// The codec's.
+    /// The codec fails.
     pub fn recompress(self, codec: Codec, bytes_max: usize) -> std::io::Result<Self> {
         if self.keeps_offset || self.header.is_control() || self.header.codec() == codec {
             return Ok(self);
@@ -120,15 +121,15 @@ impl RecordBatch {
         Ok(Self::new(BatchHeader { attributes, ..self.header }, bytes))
     }
 
-    /// The same records with the time of writing as their timestamps (`message.timestamp.type=LogAppendTime`). A copy
-    /// keeps its timestamps.
+    /// The same records with the append time `now` as their timestamps (`message.timestamp.type=LogAppendTime`). A
+    /// batch copied from another log keeps its timestamps.
     #[must_use]
     pub fn with_append_time(self, now: Timestamp) -> Self {
         if self.keeps_offset { self } else { Self::new(self.header.with_append_time(now.millis()), self.bytes.into()) }
     }
 
-    /// The bytes as a client sends them. Where the log sets offset and leader epoch, they are zero, or as the client
-    /// has sent them.
+    /// The batch in the form that a client sends. The offset and the leader epoch are zero, or whatever the client
+    /// sent.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
@@ -146,7 +147,7 @@ impl RecordBatch {
     }
 }
 
-/// A batch with its offsets, as a log writes it.
+/// A batch that has been assigned its offsets and leader epoch, and is ready to be written to the log.
 #[derive(Debug, Clone)]
 pub struct SequencedBatch {
     /// The batch's header, with offsets and leader epoch.
@@ -156,7 +157,7 @@ pub struct SequencedBatch {
 }
 
 impl SequencedBatch {
-    /// The bytes in two parts, to be written one after the other. So setting the offsets copies no records.
+    /// The batch's bytes in two consecutive parts. The split lets the log set the offsets without copying the records.
     pub fn parts(&self) -> [&[u8]; 2] {
         [&self.head, &self.body]
     }

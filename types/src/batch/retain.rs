@@ -1,9 +1,10 @@
-//! Compacting a batch: it keeps some of its records, at their offsets and with their timestamps.
+//! Compacts one batch by removing some records. The remaining records keep their offsets and timestamps.
 //!
-//! First and last offset, leader epoch, producer, codec and timestamp type stay. Record count, base and largest
-//! timestamp, and CRC change. A batch that keeps a tombstone gets a *delete horizon*, the time from which its
-//! tombstones may be removed: bit 6 of the attributes says that the base timestamp is that horizon, and the records'
-//! deltas are relative to it. The horizon is set once, and goes with the batch's last tombstone.
+//! The first and last offset, leader epoch, producer, codec and timestamp type are preserved. The record count, base
+//! and largest timestamp, and CRC change. A batch that keeps a tombstone gets a *delete horizon*, the time from which
+//! its tombstones may be removed: bit 6 of the attributes says that the base timestamp is that horizon, and the
+//! records' deltas are relative to it. The horizon is set once, and is cleared when the batch's last tombstone is
+//! removed.
 
 use super::builder::put_record;
 use super::error::BatchError;
@@ -20,9 +21,9 @@ use crate::time::Timestamp;
 pub enum Retained {
     /// The batch stays as it is.
     Whole,
-    /// This batch replaces it.
+    /// The batch is replaced by this rewritten batch.
     Rewritten(StoredBatch),
-    /// No record stays.
+    /// Compaction removes all of the batch's records.
     Nothing,
 }
 
@@ -33,9 +34,9 @@ impl BatchHeader {
     }
 }
 
-/// The records of a batch that stay.
+/// The records of a batch that compaction keeps.
 struct Kept {
-    /// For each record of the batch whether it stays.
+    /// Whether compaction keeps each record of the batch, by index.
     stays: Vec<bool>,
     count: i32,
     has_tombstone: bool,
@@ -47,8 +48,9 @@ impl StoredBatch {
     /// Removes the records for which `keep` returns false. If a tombstone stays and the batch has no delete horizon
     /// yet, it gets `horizon`.
     ///
-    /// If the horizon would make the batch or its decompressed records larger than the limits, it is not set. The
-    /// tombstones then stay for good.
+    /// The delete horizon is the time from which tombstones may be removed. It is stored as the base timestamp, which
+    /// can lengthen the records' timestamp deltas. If the batch or its decompressed records would then exceed 32 MiB,
+    /// the horizon is not set, and the tombstones never expire.
     ///
     /// # Errors
     /// [`BatchError::Compression`], [`BatchError::Record`] and [`BatchError::Header`] if the batch is malformed. The
@@ -73,7 +75,8 @@ impl StoredBatch {
         Ok(without.map_or(Retained::Whole, Retained::Rewritten))
     }
 
-    /// The batch without its records. It keeps the batch's offsets in the log, and belongs to no transaction.
+    /// Returns an empty, non-transactional batch with the same offset range, which serves as a placeholder for those
+    /// offsets in a compacted log.
     #[must_use]
     pub fn emptied(&self) -> Self {
         let attributes = self.header.attributes & !(0b111 | DELETE_HORIZON_BIT | TRANSACTIONAL_BIT | CONTROL_BIT);
@@ -109,7 +112,7 @@ impl StoredBatch {
         Ok(kept)
     }
 
-    /// The batch with the kept records; `None` if it would be larger than the limits.
+    /// Builds a batch of the records that compaction keeps; `None` if it would exceed 32 MiB, compressed or not.
     fn rewrite(&self, data: &[u8], kept: &Kept, horizon: Option<Timestamp>) -> Result<Option<Self>, BatchError> {
         let header = &self.header;
         let base_timestamp = match horizon {

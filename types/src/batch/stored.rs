@@ -1,4 +1,4 @@
-//! Batches as a log or a request body holds them, and reading their records.
+//! Parses batches from a log or a request body, and reads their records.
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use crate::record::{Encoding, Headers, Record, take_bytes};
 use crate::time::Timestamp;
 use crate::varint;
 
-/// A whole batch, as it was written. Cheap to clone.
+/// A complete record batch in Kafka's binary format, from a log or a request. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct StoredBatch {
     /// The batch's header.
@@ -20,7 +20,7 @@ pub struct StoredBatch {
 }
 
 impl StoredBatch {
-    /// Takes the batch at the front of `bytes`. Does not check the CRC.
+    /// Parses the batch at the front of `bytes`. Does not check the CRC.
     ///
     /// # Errors
     /// As [`BatchHeader::parse`]; [`BatchError::Truncated`] if the batch does not end within `bytes`.
@@ -33,7 +33,7 @@ impl StoredBatch {
         Ok(Self { header, bytes: bytes.slice(..total) })
     }
 
-    /// Takes the batch at the front of `bytes`, the body of a client's request. Does not check the CRC.
+    /// Parses the batch at the front of `bytes`, the body of a client's request. Does not check the CRC.
     ///
     /// # Errors
     /// As [`StoredBatch::parse`]. Messages of Kafka's older formats, which can be shorter than a batch's header, are
@@ -59,7 +59,7 @@ impl StoredBatch {
         if computed == self.header.crc { Ok(()) } else { Err(BatchError::Crc { stored: self.header.crc, computed }) }
     }
 
-    /// The records, decompressed if need be.
+    /// The records, decompressed if the batch is compressed.
     ///
     /// # Errors
     /// [`BatchError::Compression`] if they are malformed, or larger than [`limits::BATCH_DECOMPRESSED_BYTES_MAX`].
@@ -73,8 +73,8 @@ impl StoredBatch {
     }
 }
 
-/// Iterates over batches that follow one another. Ends at the end of the bytes, at zeros (prepared space of a segment),
-/// or after the first error.
+/// Iterates over consecutive batches. Stops at the end of the bytes, at zeros (a segment's preallocated space), or
+/// after the first error.
 #[derive(Debug, Clone)]
 pub struct StoredBatches {
     rest: Bytes,
@@ -176,7 +176,7 @@ impl<'a> Iterator for RecordIter<'a> {
     }
 }
 
-/// A record's own fields. Offset and timestamp are relative to the batch.
+/// A record as it is encoded in a batch, with its offset and timestamp as deltas from the batch's base values.
 pub(super) struct RawRecord<'a> {
     pub(super) attributes: u8,
     pub(super) timestamp_delta: i64,
@@ -189,7 +189,7 @@ pub(super) struct RawRecord<'a> {
 }
 
 impl<'a> RawRecord<'a> {
-    /// Takes the record at the front of `buf`. The error says what is wrong.
+    /// Parses the record at the start of `buf`, and advances `buf` past it.
     pub(super) fn take(buf: &mut &'a [u8]) -> Result<Self, &'static str> {
         let length = varint::take_i32(buf).ok_or("its length is cut short")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
@@ -211,7 +211,7 @@ impl<'a> RawRecord<'a> {
         Ok(Self { attributes: *attributes, timestamp_delta, offset_delta, key, value, headers, encoded })
     }
 
-    /// The record with its offset and timestamp in the batch that has `header`.
+    /// Resolves the record's offset and timestamp deltas against its batch's `header`.
     pub(super) fn into_record(self, header: &BatchHeader) -> Result<Record<'a>, &'static str> {
         if !(0..=header.last_offset_delta).contains(&self.offset_delta) {
             return Err("its offset is outside the batch");

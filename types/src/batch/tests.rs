@@ -309,7 +309,7 @@ fn all_refused_records_are_named() {
     let error = BatchError::Refused(vec![(3, "no"), (5, "never")]);
     assert_eq!(
         (error.to_string().as_str(), error.code()),
-        ("2 records break rules; the first: record 3: no", ErrorCode::RecordRejected)
+        ("2 records are invalid; the first error: record 3: no", ErrorCode::RecordRejected)
     );
 }
 

@@ -20,8 +20,8 @@ impl BatchHeader {
         self.is_control() && self.is_transactional()
     }
 
-    /// The coordinator's epoch in a marker; `None` for any other batch. `tail` are the last bytes of the batch, and
-    /// include its records.
+    /// The coordinator epoch in a transaction marker; `None` for any other batch. `tail` are the last bytes of the
+    /// batch, and include its records.
     pub fn coordinator_epoch(&self, tail: &[u8]) -> Option<i32> {
         let value = marker_record(self, tail)?.value?;
         Some(i32::from_be_bytes(*value.get(2..)?.first_chunk()?))
@@ -52,19 +52,19 @@ impl RecordBatch {
         Self::new(header.with_producer(Some(producer.with_sequence(-1))), bytes)
     }
 
-    /// Whether the batch belongs to a transaction. A marker does.
+    /// Whether the batch belongs to a transaction. True for markers too.
     pub fn is_transactional(&self) -> bool {
         self.header.is_transactional()
     }
 
-    /// Whether the batch holds a marker, and no records for readers.
+    /// Whether this is a control batch, such as a commit or abort marker, which has no records for consumers.
     pub fn is_control(&self) -> bool {
         self.header.is_control()
     }
 }
 
 impl SequencedBatch {
-    /// As [`StoredBatch::outcome`].
+    /// Whether this transaction marker commits or aborts; `None` for any other batch.
     pub fn outcome(&self) -> Option<Outcome> {
         let [_, body] = self.parts();
         outcome(&self.header, body)
@@ -72,12 +72,13 @@ impl SequencedBatch {
 }
 
 impl StoredBatch {
-    /// What a marker says; `None` for any other batch. Does not check the CRC.
+    /// Whether a marker commits or aborts; `None` for any other batch. Does not check the CRC.
     pub fn outcome(&self) -> Option<Outcome> {
         outcome(&self.header, &self.bytes)
     }
 
-    /// The same records as a batch that needs no marker. It gets a new CRC, so the caller checks the old one first.
+    /// The same records as a non-transactional batch. The CRC is recomputed, so the caller must verify the old CRC
+    /// first.
     #[must_use]
     pub fn without_transaction(&self) -> Self {
         if !self.header.is_transactional() {

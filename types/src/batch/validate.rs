@@ -1,4 +1,4 @@
-//! Checking the format of a client's batch.
+//! Validates the format of a batch that a client sent.
 
 use super::error::BatchError;
 use super::header::{BatchHeader, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT};
@@ -9,13 +9,13 @@ use crate::producer_id::ProducerId;
 use crate::record::{Encoding, Record};
 use crate::transaction::ProducerEpoch;
 
-/// Refused records that an error lists.
+/// Maximum number of rejected records that an error lists.
 const REFUSED_MAX: usize = 1_000;
 
 impl RecordBatch {
-    /// Checks the format of a client's batch to its last byte: CRC, lengths and offset deltas 0…n−1. Compressed records
-    /// are decompressed for it. `check` gets each record and may refuse it. Without `keeps_producer`, the result has no
-    /// producer.
+    /// Validates a client's whole batch, decompressing it if it is compressed: CRC, lengths and offset deltas 0…n−1.
+    /// `check` is called for each record and may reject it. Unless `keeps_producer` is set, the producer id is removed
+    /// from the result.
     ///
     /// As in Kafka, a negative producer id means that there is no producer, whatever epoch and sequence follow; the
     /// base timestamp need not be the first record's; and the result has the largest timestamp of the records,
@@ -48,7 +48,7 @@ impl RecordBatch {
             Some(_) if header.is_transactional() && header.producer().map(ProducerEpoch::from) == transaction => {
                 check_client_header(&BatchHeader { attributes: header.attributes & !TRANSACTIONAL_BIT, ..header })?;
             }
-            Some(_) => return Err(BatchError::Rule("the batches of a request belong to one transaction")),
+            Some(_) => return Err(BatchError::Rule("the batches of a request must belong to one transaction")),
         }
         if keeps_producer {
             check_producer(&header)?;
@@ -83,11 +83,12 @@ impl RecordBatch {
     }
 }
 
-/// Refuses headers that only a log's own batches have.
+/// Rejects batch headers that a client may not send, such as those of empty or compacted batches, or with a reserved
+/// producer id.
 fn check_client_header(header: &BatchHeader) -> Result<(), BatchError> {
     header.check_client_attributes()?;
     if header.attributes & DELETE_HORIZON_BIT != 0 {
-        return Err(BatchError::Rule("a delete horizon is set by compaction alone"));
+        return Err(BatchError::Rule("a delete horizon can be set only by compaction"));
     }
     if header.record_count == 0 {
         return Err(BatchError::Rule("the batch has no records"));
@@ -102,7 +103,7 @@ fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     match ProducerId::from_i64(header.producer_id) {
         None => Ok(()),
         Some(ProducerId::Named(_) | ProducerId::IdempotencyKey(_)) => {
-            Err(BatchError::Rule("producer ids from 2^61 on are given by the node alone"))
+            Err(BatchError::Rule("producer ids from 2^61 on are reserved for the node"))
         }
         Some(ProducerId::Assigned(_)) if header.producer().is_some() => Ok(()),
         Some(ProducerId::Assigned(_)) => Err(BatchError::Header("a producer id needs an epoch and a sequence")),

@@ -1,4 +1,4 @@
-//! A record, borrowed from its batch.
+//! A record with its key, value, headers and value encoding, as read from a batch.
 
 pub mod schedule;
 pub mod set;
@@ -7,13 +7,13 @@ use crate::offset::Offset;
 use crate::time::Timestamp;
 use crate::varint;
 
-/// The form in which a record's value was given. Readers get it back in the same form.
+/// Whether a record's value was produced as JSON, text or bytes. Readers get it back in the same form.
 ///
 /// The encoding is in the low two bits of the record's attributes, which Kafka does not use and its decoders ignore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum Encoding {
-    /// Unknown: the record comes from another producer.
+    /// The producer did not specify an encoding, as is the case with Kafka's clients.
     #[default]
     Unknown = 0,
     /// A JSON text.
@@ -25,10 +25,10 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// The bits of the record's attributes with the encoding.
+    /// The mask for the bits of a record's attributes that store its value encoding.
     pub const MASK: u8 = 0b11;
 
-    /// Reads the low two bits and ignores the others.
+    /// Reads the value encoding from the low two bits of a record's attributes.
     pub const fn from_attributes(attributes: u8) -> Self {
         match attributes & Self::MASK {
             1 => Self::Json,
@@ -58,7 +58,7 @@ impl Encoding {
         }
     }
 
-    /// This encoding or, if it is unknown, that of the topic.
+    /// This encoding, or the topic's encoding if this one is unknown.
     #[must_use]
     pub const fn or(self, of_topic: Self) -> Self {
         if matches!(self, Self::Unknown) { of_topic } else { self }
@@ -76,11 +76,11 @@ pub struct Record<'a> {
     pub offset: Offset,
     /// When the record was created or, with `LogAppendTime`, written.
     pub timestamp: Timestamp,
-    /// The form in which the value was given.
+    /// Whether the value was produced as JSON, text or bytes.
     pub encoding: Encoding,
-    /// `None` if there is no key. An empty key is a key.
+    /// The record's key; `None` for a null key, which is different from an empty key.
     pub key: Option<&'a [u8]>,
-    /// `None` for a tombstone.
+    /// The record's value; `None` for a tombstone.
     pub value: Option<&'a [u8]>,
     /// The headers, in order. Names may repeat.
     pub headers: Headers<'a>,
@@ -107,7 +107,7 @@ impl From<&Record<'_>> for OwnedRecord {
 }
 
 impl OwnedRecord {
-    /// The record.
+    /// Borrows the record.
     pub fn get(&self) -> Record<'_> {
         let Self { offset, timestamp, encoding, .. } = *self;
         let headers = Headers { count: self.header_count, bytes: &self.headers };
@@ -116,7 +116,7 @@ impl OwnedRecord {
 }
 
 impl Record<'_> {
-    /// The bytes of its key, its value and its encoded headers.
+    /// The total size of the record's key, value and encoded headers, in bytes.
     pub fn content_bytes(&self) -> usize {
         self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + self.headers.encoded_len()
     }
@@ -130,7 +130,7 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// Takes `count` headers at the front of `buf`. The error says what is wrong.
+    /// Parses `count` record headers at the start of `buf`, and advances `buf` past them.
     pub(crate) fn take(buf: &mut &'a [u8], count: usize) -> Result<Self, &'static str> {
         let start = *buf;
         for _ in 0..count {
@@ -170,7 +170,7 @@ impl<'a> Headers<'a> {
     }
 }
 
-/// A header.
+/// A record header: a name and an optional value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header<'a> {
     /// The name, which may be empty or repeated.
@@ -179,7 +179,7 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// Takes a length and as many bytes. The outer `None` means that they are malformed, the inner one a null value (length
+/// Reads length-prefixed bytes. The outer `None` means malformed input; the inner `None` means a null value (length
 /// −1).
 pub(crate) fn take_bytes<'a>(buf: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = varint::take_i32(buf)?;

@@ -1,36 +1,40 @@
-//! What a record tells the queues that read it. Each fact is a header with a decimal number, which any producer can
-//! set.
+//! The record headers that control a queue's delivery: due time, expiry and priority. Each holds a decimal number, and
+//! any producer can set it.
 
 use crate::record::Headers;
 use crate::time::Timestamp;
 
-/// The header with the time before which no queue delivers the record, in ms since 1970-01-01 UTC.
+/// The name of the record header that holds the earliest time at which a queue may deliver the record, in ms since
+/// 1970-01-01 UTC.
 pub const DELIVER_AT: &str = "tg-deliver-at";
-/// The header with the time from which no queue delivers the record, in ms since 1970-01-01 UTC.
+/// The name of the record header that holds the expiry time, in ms since 1970-01-01 UTC. Queues do not deliver the
+/// record from then on.
 pub const EXPIRES_AT: &str = "tg-expires-at";
-/// The header with the priority, from 0 to [`PRIORITY_MAX`].
+/// The name of the record header that holds the record's delivery priority in a queue, from 0 to [`PRIORITY_MAX`].
 pub const PRIORITY: &str = "tg-priority";
-/// The highest priority, which goes first.
+/// The highest priority, which is delivered first.
 pub const PRIORITY_MAX: u8 = 9;
 
-/// When a record is delivered.
+/// A record's due time, expiry and priority in a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Schedule {
-    /// [`DELIVER_AT`]
+    /// The earliest time at which a queue delivers the record, from the [`DELIVER_AT`] header.
     pub deliver_at: Option<Timestamp>,
-    /// [`EXPIRES_AT`]
+    /// The time at which queues stop delivering the record, from the [`EXPIRES_AT`] header.
     pub expires_at: Option<Timestamp>,
-    /// [`PRIORITY`]
+    /// The record's delivery priority, from the [`PRIORITY`] header. Higher priorities are delivered first.
     pub priority: Option<u8>,
 }
 
-/// The name of a header whose value is not a number in its range.
+/// The error for a due time, expiry or priority header whose value is not a number in the allowed range. Holds the
+/// header's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the header {0} is not a decimal number in its range")]
+#[error("the header {0} is not a decimal number in its range (ms since 1970 for a time, 0 to 9 for a priority)")]
 pub struct InvalidHeader(pub &'static str);
 
 impl Schedule {
-    /// Reads the headers of a record. Of a repeated header, the last one counts.
+    /// Reads the due time, expiry and priority from a record's headers. If a header occurs more than once, the last
+    /// value applies.
     ///
     /// # Errors
     /// [`InvalidHeader`], also if a later header of that name is valid.
@@ -52,7 +56,7 @@ impl Schedule {
     }
 }
 
-/// The number in the value of a header; `None` unless that has only digits.
+/// Parses a header value as a number; `None` unless the value consists only of digits.
 pub fn decimal<T: std::str::FromStr>(value: Option<&[u8]>) -> Option<T> {
     let digits = value.filter(|value| value.iter().all(u8::is_ascii_digit))?;
     std::str::from_utf8(digits).ok()?.parse().ok()

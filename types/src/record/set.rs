@@ -1,4 +1,4 @@
-//! Records of a request, encoded except for the two deltas that depend on their batch.
+//! Holds a request's records in encoded form, except for the offset and timestamp deltas, which depend on the batch.
 
 use crate::limits::Limits;
 use crate::record::{Encoding, Header, put_bytes};
@@ -9,27 +9,27 @@ use crate::varint;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The key is longer than [`Limits::key_bytes`].
-    #[error("the key has {actual} bytes, more than {limit}")]
+    #[error("the key has {actual} bytes, more than {limit}, the limit for a record's key")]
     KeyTooLong {
-        /// Bytes of the key.
+        /// The size of the rejected record's key, in bytes.
         actual: usize,
-        /// The limit.
+        /// The maximum key size, in bytes.
         limit: usize,
     },
     /// There are more headers than [`Limits::headers_per_record`].
-    #[error("the record has {actual} headers, more than {limit}")]
+    #[error("the record has {actual} headers, more than {limit}, the limit for one record")]
     TooManyHeaders {
         /// The number of headers.
         actual: usize,
-        /// The limit.
+        /// The maximum number of headers in a record.
         limit: usize,
     },
     /// The headers are longer than [`Limits::header_bytes_per_record`].
-    #[error("the headers have {actual} bytes, more than {limit}")]
+    #[error("the headers have {actual} bytes, more than {limit}, the limit for one record's headers")]
     HeadersTooLong {
-        /// Bytes of the headers.
+        /// The total size of the rejected record's headers, in bytes.
         actual: usize,
-        /// The limit.
+        /// The maximum total size of a record's headers, in bytes.
         limit: usize,
     },
 }
@@ -39,7 +39,8 @@ pub enum RecordError {
 struct Entry {
     timestamp: Timestamp,
     attributes: u8,
-    /// The end of the encoded key, value and headers. They begin where those of the previous record end.
+    /// The position in the set's buffer at which this record's encoded key, value and headers end. They begin where the
+    /// previous record ends.
     end: usize,
 }
 
@@ -156,7 +157,7 @@ impl<'l> RecordSetBuilder<'l> {
         self.set.is_empty()
     }
 
-    /// At least as many bytes as its records take in a batch.
+    /// An upper bound on the records' size in a batch.
     pub fn bytes(&self) -> usize {
         self.set.bytes()
     }

@@ -1,4 +1,4 @@
-//! The time of an event, as programs write it: a number since 1970 in any usual unit, or ISO 8601 with a time zone.
+//! Parses event timestamps: a Unix time in any common unit, or ISO 8601 with a time zone.
 //!
 //! | written | read as | written by |
 //! |---|---|---|
@@ -15,8 +15,8 @@ use jiff::fmt::temporal::Pieces;
 
 use crate::Timestamp;
 
-/// A unit of numbers: the first number that has it, the first that no longer has it, and its parts in a millisecond,
-/// times 1,000.
+/// A unit of Unix timestamps, such as seconds, which is inferred from a number's magnitude. Holds the range of numbers
+/// that are read in this unit (end exclusive), and the divisor that converts thousandths of the unit to milliseconds.
 struct Unit {
     from: u128,
     to: u128,
@@ -30,28 +30,30 @@ const UNITS: [Unit; 4] = [
     Unit { from: 100_000_000_000_000_000, to: 10_000_000_000_000_000_000, thousandths_per_ms: 1_000_000_000 },
 ];
 
-/// The largest exponent of a number, positive or negative.
+/// The largest accepted exponent, positive or negative, of a timestamp in scientific notation.
 const EXPONENT_MAX: i32 = 30;
-/// The decimals of a second that the date library reads.
+/// The number of fractional digits of a second that the date library accepts.
 const DECIMALS_MAX: usize = 9;
 
-/// Why a text is not the time of an event.
+/// Why a text could not be parsed as an event timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EventTimeError {
-    #[error("this is not a time; a time is a number of s or ms since 1970, or ISO 8601 such as 2026-11-21T07:00:00Z")]
+    #[error("this is not a time; use a number of s or ms since 1970, or ISO 8601 such as 2026-11-21T07:00:00Z")]
     NotATime,
     #[error("the time has no time zone, such as Z or +01:00 at its end")]
     NoZone,
-    #[error("the time is before 1970")]
+    #[error("the time is before 1970, so it cannot be a record's timestamp")]
     Before1970,
-    /// A number such as `20261121070000`, which may be a date or a time in the far future.
+    /// The number is ambiguous: for example, `20261121070000` may be a date written in digits or a Unix time in the far
+    /// future.
     #[error(
-        "the unit of this number is not clear; a time is a number of s or ms since 1970, or ISO 8601 such as 2026-11-21T07:00:00Z"
+        "cannot parse the timestamp, because the unit of this number is not clear; use a number of s or ms since \
+         1970, or ISO 8601 such as 2026-11-21T07:00:00Z"
     )]
     UnclearUnit,
 }
 
-/// Reads the time of an event from the text of a number or from a string.
+/// Parses an event timestamp, given as a Unix time or in ISO 8601.
 ///
 /// # Errors
 /// The text is not a time, or its meaning is not clear.
@@ -73,8 +75,8 @@ fn from_number(thousandths: u128) -> Result<i64, EventTimeError> {
     i64::try_from(thousandths / unit.thousandths_per_ms).map_err(|_| EventTimeError::UnclearUnit)
 }
 
-/// A decimal number times 1,000, without its further decimals. Numbers that are too large become `u128::MAX`. Returns
-/// `None` if the text is not a number.
+/// Parses a decimal number, multiplies it by 1,000 and drops the remaining fraction. Numbers that are too large become
+/// `u128::MAX`. Returns `None` if the text is not a number.
 fn thousandths(text: &str) -> Option<u128> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok().filter(|e| e.abs() <= EXPONENT_MAX)?),
@@ -105,8 +107,8 @@ fn from_iso(text: &str) -> Result<i64, EventTimeError> {
     if time < jiff::Timestamp::UNIX_EPOCH { Err(EventTimeError::Before1970) } else { Ok(time.as_millisecond()) }
 }
 
-/// Removes what the date library refuses although its meaning is clear: the space before a zone, `UTC` for `Z`, and
-/// decimals below a nanosecond.
+/// Normalizes a timestamp so that the date library accepts it: removes the space before the time zone, replaces `UTC`
+/// with `Z`, and drops digits below a nanosecond.
 fn usual_form(text: &str) -> Option<String> {
     const LENGTH_MAX: usize = 100;
     if text.len() > LENGTH_MAX || !text.is_ascii() {

@@ -35,7 +35,7 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// The time on both clocks. The default is zero on both.
+/// A reading of both the wall clock and the monotonic clock. The default is zero on both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Moment {
     /// The wall clock, which may jump.
@@ -51,32 +51,34 @@ impl Moment {
     }
 }
 
-/// Bounds of the true time. They are equal unless a clock may be wrong.
+/// The earliest and latest value that the current time can have. They differ only if the node suspects that a clock is
+/// wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeBounds {
-    /// The lower bound.
+    /// The earliest that the current time can be.
     pub earliest: Timestamp,
-    /// The upper bound.
+    /// The latest that the current time can be.
     pub latest: Timestamp,
 }
 
-/// Both clocks. Records get the time of the wall clock. Leases and deadlines use the monotonic clock, so a jump of the
-/// wall clock does not end them.
+/// The wall clock and the monotonic clock. Records are timestamped with the wall clock. Leases and deadlines use the
+/// monotonic clock, so that a jump of the wall clock does not make them expire.
 pub trait Clock: Send + Sync + fmt::Debug {
     /// The wall clock.
     fn wall(&self) -> Timestamp;
     /// The time since the clock was created. Never decreases.
     fn monotonic(&self) -> Duration;
-    /// What is known of the true time. Only what has expired at its `earliest` may be deleted.
+    /// Returns the earliest and latest possible current time, allowing for a clock that may be wrong. Data may be
+    /// deleted only if it has expired even at the `earliest` bound.
     fn bounds(&self) -> TimeBounds {
         let wall = self.wall();
         TimeBounds { earliest: wall, latest: wall }
     }
-    /// The time up to which the age of a stored timestamp counts. It leaves out recent jumps of the clock.
+    /// The current time to use when computing the age of a stored timestamp. It excludes recent jumps of the clock.
     fn time_for_ages(&self) -> Timestamp {
         self.wall()
     }
-    /// The time on both clocks.
+    /// Reads both the wall clock and the monotonic clock.
     fn moment(&self) -> Moment {
         Moment { wall: self.wall(), monotonic: self.monotonic() }
     }
@@ -89,7 +91,7 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// A monotonic clock that begins at zero.
+    /// Creates a system clock whose monotonic time starts at zero.
     pub fn new() -> Self {
         Self { start: Instant::now() }
     }
@@ -124,7 +126,7 @@ pub struct ManualClock {
 }
 
 impl ManualClock {
-    /// The wall clock shows `wall`, the monotonic clock zero.
+    /// Creates a test clock whose wall time is `wall` and whose monotonic time is zero.
     pub fn at(wall: Timestamp) -> Self {
         Self { wall_ms: AtomicI64::new(wall.0), monotonic_ms: AtomicI64::new(0) }
     }

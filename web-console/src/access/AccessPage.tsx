@@ -1,4 +1,4 @@
-// Who may do what: the frame of the tabs for users, tokens, ACLs and the audit trail.
+// The Access page, with tabs for users, tokens, ACLs and the audit trail.
 
 import { Text } from '@mantine/core';
 import { Link, Outlet } from '@tanstack/react-router';
@@ -19,7 +19,7 @@ export function AccessPage() {
   return (
     <Page title={t('Access')}>
       {isOpen ? (
-        <Empty title={t('This node needs no credentials. Every caller may do everything.')}>
+        <Empty title={t('This node needs no credentials. Every client has all permissions.')}>
           <Text size="sm" c="dimmed">
             {t('To use accounts, start it with auth.required=true.')}
           </Text>

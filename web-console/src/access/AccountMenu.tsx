@@ -1,4 +1,4 @@
-// The caller's name in the header, with the way out of the session.
+// The header menu that shows the signed-in user and lets them sign out.
 
 import { Button, Menu } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
@@ -11,7 +11,7 @@ export function AccountMenu({ caller: { principal, method } }: { caller: Caller 
   const signOut = useMutation({
     mutationFn: () => call(deleteSession()),
     onSuccess: () => queries.cancelQueries(callerQuery).then(() => queries.setQueryData(callerQuery.queryKey, { hasEnded: false })),
-    onError: () => notify(t('Signing out has failed. Try again.')),
+    onError: () => notify(t('Could not sign out. Try again.')),
   });
   return (
     <Menu>

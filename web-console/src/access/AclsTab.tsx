@@ -1,4 +1,4 @@
-// ACLs: lists, adds and removes them, and shows the node's reason for a decision.
+// Lists, adds and removes ACLs, and shows why the node allows or denies an operation.
 
 import { Alert, Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useSetState } from '@mantine/hooks';
@@ -23,7 +23,7 @@ export function AclsTab() {
   const [chosen, setChosen] = useState<AclDetail>();
   const add = (
     <Button leftSection={<Plus />} onClick={() => dialog.open('add')}>
-      {t('Grant a right')}
+      {t('Grant a permission')}
     </Button>
   );
   return (
@@ -96,14 +96,14 @@ function GrantDialog() {
     producer: t('Write to a topic'),
     consumer: t('Read a topic in a group'),
     browser_tail: t('Read a topic'),
-    operator: t('Manage the cluster, without records'),
+    operator: t('Manage the cluster, without access to records'),
     single: t('A single operation'),
   };
   return (
-    <Dialog title={t('Grant a right')} action={t('Apply')} change={change} isReady={form.principal.trim() !== ''} size="md">
+    <Dialog title={t('Grant a permission')} action={t('Apply')} change={change} isReady={form.principal.trim() !== ''} size="md">
       <TextInput label={t('Principal')} description={t('A user, or Group:NAME.')} data-autofocus {...bound('principal')} />
       <NativeSelect
-        label={t('Right')}
+        label={t('Permission')}
         data={Object.entries(templates).map(([value, label]) => ({ value, label }))}
         {...bound('template')}
       />
@@ -140,7 +140,7 @@ function Check() {
     },
   });
   return (
-    <Section title={t('Check a right')}>
+    <Section title={t('Check a permission')}>
       <form onChange={check.reset} onSubmit={(event) => (event.preventDefault(), check.mutate(event.currentTarget))}>
         <Group gap="xs" align="end">
           <TextInput name="principal" label={t('Principal')} defaultValue={useCaller()?.principal} required withAsterisk={false} />
@@ -154,7 +154,7 @@ function Check() {
       </form>
       <Failure error={check.error} />
       {check.data && (
-        <Alert role="status" color={check.data.allowed ? 'green' : 'red'} title={check.data.allowed ? t('Allowed') : t('Refused')}>
+        <Alert role="status" color={check.data.allowed ? 'green' : 'red'} title={check.data.allowed ? t('Allowed') : t('Denied')}>
           {check.data.detail}
         </Alert>
       )}

@@ -26,7 +26,7 @@ async function latestEvents(partition: number) {
 
 export function AuditTab() {
   const [{ kind }, change] = useQueryState<'kind'>();
-  const kinds = [t('Changes'), t('Refusals'), t('Tokens')];
+  const kinds = [t('Changes'), t('Denials'), t('Tokens')];
   const partition = Math.min(toInteger(kind) ?? 0, kinds.length - 1);
   const params = { topic: TOPIC };
   const actions = (

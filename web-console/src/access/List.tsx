@@ -1,4 +1,4 @@
-// The tables of accounts.
+// The table component that the tabs of the Access page share.
 
 import { Button, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -45,7 +45,9 @@ export function List<Row>({ title, name, actions, load, columns }: ListProps<Row
           ) : (
             <>
               <DataTable label={title} pageName={name} rows={items} rowKey={(row) => JSON.stringify(row)} columns={columns} />
-              {next_page_token && <Text size="sm">{t('These are the first {n}. The command line lists all.', { n: items.length })}</Text>}
+              {next_page_token && (
+                <Text size="sm">{t('Only the first {n} are shown. Use the command line to list them all.', { n: items.length })}</Text>
+              )}
             </>
           )
         }

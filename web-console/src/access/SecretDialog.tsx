@@ -1,4 +1,4 @@
-// Makes a key or a token, and shows its secret once.
+// Creates an API key or a token, and shows its secret once.
 
 import { Alert, NativeSelect, TextInput } from '@mantine/core';
 import { useSetState } from '@mantine/hooks';

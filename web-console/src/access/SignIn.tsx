@@ -1,4 +1,5 @@
-// Takes the place of every page while there is no session. The URL stays, so the page that was asked for follows.
+// The sign-in form, shown instead of any page while there is no session. The URL does not change, so the requested page
+// appears after signing in.
 
 import { Alert, Button, Divider, Group, SegmentedControl, Stack, Text, TextInput, Title } from '@mantine/core';
 import { useDocumentTitle } from '@mantine/hooks';
@@ -16,11 +17,12 @@ function authorization(form: FormData): string {
   return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${text('username').trim()}:${text('password')}`)))}`;
 }
 
-/** The node answers with a cookie that scripts cannot read. The page keeps no secret. */
+/** The node responds with a cookie that scripts cannot read. The page keeps no secret. */
 async function startSession(Authorization: string) {
   await call(createSession({ headers: { Authorization } }));
   await queries.refetchQueries(callerQuery);
-  if (!queries.getQueryData(callerQuery.queryKey)?.caller) throw new Error(t('The browser has not kept the cookie of the session.'));
+  if (!queries.getQueryData(callerQuery.queryKey)?.caller)
+    throw new Error(t('The browser did not store the session cookie. Allow cookies for this site.'));
 }
 
 export function SignIn({ hasEnded }: { hasEnded: boolean }) {
@@ -77,7 +79,9 @@ export function SignIn({ hasEnded }: { hasEnded: boolean }) {
         <TextInput {...field} name="token" label={t('Token')} type="password" autoComplete="off" />
       )}
       {isRefused ? (
-        <Alert color="red">{method === 'password' ? t('The user or the password is wrong.') : t('The token is wrong or has ended.')}</Alert>
+        <Alert color="red">
+          {method === 'password' ? t('Incorrect user name or password.') : t('The token is invalid or has expired.')}
+        </Alert>
       ) : (
         <Failure error={signIn.error} />
       )}
@@ -88,7 +92,7 @@ export function SignIn({ hasEnded }: { hasEnded: boolean }) {
       </Group>
       {method === 'token' && (
         <Text size="xs" c="dimmed">
-          {t("The first token is in admin.token in a node's data directory, or in the file of auth.admin.token.file.")}
+          {t("The first token is in admin.token in a node's data directory, or in the file that auth.admin.token.file names.")}
         </Text>
       )}
     </Stack>

@@ -1,4 +1,4 @@
-// Keys and tokens: lists, mints and revokes them.
+// Lists, creates and revokes API keys and tokens.
 
 import { Badge, Button, Group, Text, TextInput } from '@mantine/core';
 import { Plus } from 'lucide-react';
@@ -65,7 +65,9 @@ function TokenDialog() {
       lifetimes={[600, 3_600, 8 * 3_600]}
       create={(body) => call(createToken({ body: { ...body, scope } }))}
     >
-      <Text size="sm">{t('A token has your rights, and ends with your session. For a program, create a key of its user.')}</Text>
+      <Text size="sm">
+        {t('A token has your permissions and expires with your session. For an application, create an API key for its user instead.')}
+      </Text>
       <TextInput label={t('Only read this topic')} value={topic} onChange={({ target }) => setTopic(target.value)} />
     </SecretDialog>
   );
@@ -75,7 +77,7 @@ function RevokeDialog({ id }: { id: string }) {
   const change = useChange(() => call(revokeToken({ path: { token_id: id } })), useDialog().close);
   return (
     <Dialog title={`${t('Revoke')} · ${id}`} action={t('Revoke')} change={change} size="md">
-      <Text size="sm">{t('This also ends the tokens and sessions that were made with it. It cannot be undone.')}</Text>
+      <Text size="sm">{t('This also revokes the tokens and sessions that were created with it. It cannot be undone.')}</Text>
     </Dialog>
   );
 }

@@ -1,4 +1,4 @@
-// Users: their passwords, groups and keys; who guesses passwords; what each holds.
+// Manages users and their passwords, groups and keys. Also shows failed logins and per-user resource usage.
 
 import { ActionIcon, Button, Menu, Text, TextInput } from '@mantine/core';
 import { useSetState } from '@mantine/hooks';
@@ -82,7 +82,7 @@ function UserDialog({ user, users }: { user?: UserDetail; users?: UserDetail[] }
   const listed = groups === shownGroups ? undefined : groups.split(',').flatMap((group) => group.trim() || []);
   const change = useChange(
     () => call(putUser({ path: { user: name.trim() }, body: { password: password || undefined, groups: listed } })),
-    () => (user || notify(t('The user has no rights until an ACL gives it some.')), close()),
+    () => (user || notify(t('The user has no permissions until you grant some with an ACL.')), close()),
   );
   const title = user ? `${t('Change password and groups')} · ${user.name}` : t('Create a user');
   return (
@@ -92,14 +92,18 @@ function UserDialog({ user, users }: { user?: UserDetail; users?: UserDetail[] }
           label={t('Name')}
           data-autofocus
           autoComplete="off"
-          error={isTaken && t('This user exists.')}
+          error={isTaken && t('This user already exists.')}
           value={name}
           onChange={({ target }) => set({ name: target.value })}
         />
       )}
       <TextInput
         label={t('Password')}
-        description={user ? t('Leave it empty to keep the password.') : t('At least 8 characters. A program needs none: give it a key.')}
+        description={
+          user
+            ? t('Leave it empty to keep the password.')
+            : t('At least 8 characters. For an application, leave this empty and create an API key.')
+        }
         type="password"
         autoComplete="new-password"
         value={password}
@@ -122,7 +126,7 @@ function KeyDialog({ user }: { user: string }) {
       lifetimes={[0, 30 * DAY, 90 * DAY, 365 * DAY]}
       create={(body) => call(createKey({ path: { user }, body }))}
     >
-      <Text size="sm">{t('A key has the rights of its user. Programs send it as a bearer token.')}</Text>
+      <Text size="sm">{t('A key has the same permissions as its user. Applications send it as a bearer token.')}</Text>
     </SecretDialog>
   );
 }
@@ -155,14 +159,14 @@ function Usage() {
   const amount = (resource: string, value: number) => (resource.endsWith('_bytes') ? bytes(value) : count(value));
   return (
     <List
-      title={t('Shares')}
+      title={t('Resource usage')}
       name="usage"
       load={() => call(listUsage({ query }))}
       columns={[
         principalColumn(),
         { title: t('Resource'), cell: (row) => <span className="breaks">{row.resource}</span> },
-        { title: t('Held'), isNumber: true, cell: (row) => amount(row.resource, row.used) },
-        { title: t('Limit now'), isNumber: true, isMinor: true, cell: (row) => amount(row.resource, row.limit) },
+        { title: t('In use'), isNumber: true, cell: (row) => amount(row.resource, row.used) },
+        { title: t('Current limit'), isNumber: true, isMinor: true, cell: (row) => amount(row.resource, row.limit) },
       ]}
     />
   );

@@ -16,9 +16,9 @@ const base64Url = (bytes: Uint8Array) =>
 const randomText = () => base64Url(crypto.getRandomValues(new Uint8Array(32)));
 
 async function ask(url: string, init?: RequestInit): Promise<Record<string, unknown>> {
-  const refused = (reason: unknown) => new Error(t('The provider has not signed you in: {reason}', { reason: String(reason) }));
+  const refused = (reason: unknown) => new Error(t('The provider did not sign you in: {reason}', { reason: String(reason) }));
   const response = await fetch(url, { ...init, signal: AbortSignal.timeout(15_000) }).catch(() => {
-    throw refused(t('{url} does not answer, or does not allow the origin of this page.', { url }));
+    throw refused(t("{url} is not responding, or does not allow this page's origin.", { url }));
   });
   const body = await response.json().catch(() => ({}));
   if (!response.ok) throw refused(body.error_description ?? body.error ?? response.status);
@@ -32,7 +32,7 @@ export async function begin(provider: SignInProvider) {
   const url = URL.parse(String(found.authorization_endpoint));
   // Another scheme, such as `javascript:`, would run in this page.
   if (found.issuer !== provider.issuer || !url || !['https:', new URL(provider.issuer).protocol].includes(url.protocol))
-    throw new Error(t('The discovery document is not that of {issuer}.', { issuer: provider.issuer }));
+    throw new Error(t('The discovery document does not belong to {issuer}.', { issuer: provider.issuer }));
 
   const attempt: Attempt = {
     provider,
@@ -70,11 +70,11 @@ export async function finish(): Promise<string> {
   history.replaceState(history.state, '', attempt?.returnTo ?? document.baseURI);
   // Otherwise a link could sign the reader in as somebody else.
   if (answer.get('state') !== attempt?.state || (answer.get('iss') ?? attempt.provider.issuer) !== attempt.provider.issuer)
-    throw new Error(t('This sign-in was not begun here. Try again.'));
+    throw new Error(t('This sign-in was not started here. Try again.'));
   const code = answer.get('code');
   if (!code)
     throw new Error(
-      t('The provider has not signed you in: {reason}', { reason: answer.get('error_description') ?? answer.get('error') ?? '' }),
+      t('The provider did not sign you in: {reason}', { reason: answer.get('error_description') ?? answer.get('error') ?? '' }),
     );
 
   const body = new URLSearchParams({

@@ -1,4 +1,4 @@
-// The cluster: its faults, its nodes and its moves.
+// The Cluster page: health faults, nodes and partition reassignments.
 
 import { Badge, Button, Group, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -79,7 +79,7 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
           [t('Topics'), count(stats.topic_count)],
           [t('Partitions'), count(stats.partition_count)],
           [t('Offline'), fault(cluster.offline_partitions)],
-          [t('Lack a replica'), fault(cluster.under_replicated_partitions)],
+          [t('Under-replicated'), fault(cluster.under_replicated_partitions)],
           [t('Written'), perSecond(bytes(current.bytes_in))],
           [t('Read'), perSecond(bytes(current.bytes_out))],
         ]}

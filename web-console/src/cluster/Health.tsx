@@ -1,4 +1,4 @@
-// The health of the cluster: in one phrase for the header, and with reasons and next steps.
+// Shows the cluster's health, as a short status in the header and as a list of problems with next steps.
 
 import { Alert, Anchor, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -26,7 +26,7 @@ export function HealthLink() {
 export function Healthy() {
   return (
     <Alert color="green" role="status" py="xs" icon={<CircleCheck />}>
-      {t('The cluster is healthy. All partitions take writes.')}
+      {t('The cluster is healthy. All partitions accept writes.')}
     </Alert>
   );
 }

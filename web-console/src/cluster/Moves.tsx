@@ -31,7 +31,7 @@ const isRunning = (move: ReassignmentDetail) => move.state === 'running';
 export function Moves({ moves }: { moves: ReassignmentDetail[] }) {
   const cancel = useChange(
     (reassignment_id: number) => call(cancelReassignment({ path: { reassignment_id } })),
-    () => notify(t('The unfinished partitions have their former replicas again.')),
+    () => notify(t('Partitions that had not finished moving are back on their original replicas.')),
   );
   if (moves.length === 0) return null;
   const states: Record<string, string> = { running: t('Running'), completed: t('Completed'), cancelled: t('Cancelled') };
@@ -93,7 +93,7 @@ function MoveProgress({ move }: { move: ReassignmentDetail }) {
             {topic}-{partition}
           </Link>{' '}
           {from.join(', ')} → {to.join(', ')}{' '}
-          <span className="dimmed">{t('waits for nodes: {nodes}', { nodes: waiting_for.join(', ') })}</span>
+          <span className="dimmed">{t('waiting for nodes: {nodes}', { nodes: waiting_for.join(', ') })}</span>
         </Text>
       ))}
       {moving.length > LISTED_PARTITIONS && <Text size="sm">{t('and {n} more', { n: moving.length - LISTED_PARTITIONS })}</Text>}

@@ -87,7 +87,7 @@ export function UncleanDialog({ topic, partition }: Props) {
   return (
     <Dialog title={titleOf(t('Unclean election'), partition)} action={t('Elect')} change={change} confirm={topic} size="md">
       <Alert color="red" title={t('Acknowledged records can be lost')}>
-        {t('The records that the new leader lacks are lost for good. Nothing is lost if you wait for a complete replica.')}
+        {t('Records that the new leader does not have are lost permanently. Nothing is lost if you wait for a complete replica.')}
       </Alert>
     </Dialog>
   );
@@ -96,6 +96,6 @@ export function UncleanDialog({ topic, partition }: Props) {
 /** Throws unless the partition has a leader afterwards, and `wanted` if that is given. */
 async function elect(kind: 'preferred' | 'unclean', topic: string, partition: number, wanted?: number) {
   const leader = (await call(electLeaders({ body: { kind, partitions: [{ topic, partition }] } }))).partitions[0]?.leader;
-  if (leader === undefined || leader !== (wanted ?? leader)) throw new Error(t('No such replica can lead now.'));
+  if (leader === undefined || leader !== (wanted ?? leader)) throw new Error(t('No eligible replica is available to lead.'));
   notify(t('Node {id} leads the partition.', { id: String(leader) }));
 }

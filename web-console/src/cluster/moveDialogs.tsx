@@ -58,7 +58,7 @@ export function SpreadDialog({ topic }: { topic?: TopicDetail }) {
       <NativeSelect
         label={t('Replicas')}
         value={raise}
-        data={[{ value: '', label: t('As many as now') }, ...counts]}
+        data={[{ value: '', label: t('Unchanged') }, ...counts]}
         onChange={({ target }) => setRaise(target.value)}
       />
     </PlanDialog>
@@ -97,7 +97,7 @@ function PlanDialog({ title, planned, showsTopics, instead, children }: Props) {
   const partitions = rows.map(({ topic, partition, to }) => ({ topic, partition, replicas: to }));
   const change = useChange(
     () => call(createReassignment({ body: { partitions, throttle_bytes_per_second: throttle } })),
-    ({ reassignment_id: id }) => (notify(t('Move {id} has begun.', { id: String(id) })), close()),
+    ({ reassignment_id: id }) => (notify(t('Move {id} has started.', { id: String(id) })), close()),
   );
   const copied = (row: ProposedMove) => row.size_bytes && row.size_bytes * row.to.filter((node) => !row.from.includes(node)).length;
   return (
@@ -111,7 +111,7 @@ function PlanDialog({ title, planned, showsTopics, instead, children }: Props) {
         value={limit}
         onChange={({ target }) => setLimit(target.value)}
       />
-      {!planned && <Alert color="yellow">{t('Choose more nodes. Each replica of a partition needs its own.')}</Alert>}
+      {!planned && <Alert color="yellow">{t('Choose more nodes. Each replica of a partition needs a separate node.')}</Alert>}
       {rows.some((row) => row.to.length < row.from.length) && (
         <Alert color="yellow">{t('With fewer replicas, the partition survives fewer failures.')}</Alert>
       )}

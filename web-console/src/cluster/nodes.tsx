@@ -43,7 +43,7 @@ export function DrainDialog({ node: node_id, undo }: { node: number; undo: boole
       <Text size="sm">
         {undo
           ? t('The node can lead again. It gets its partitions back within a minute.')
-          : t('The node keeps its replicas. It leads only partitions that no other node can lead, also after a restart.')}
+          : t('The node keeps its replicas. Even after a restart, it leads only partitions that no other node can lead.')}
       </Text>
     </Dialog>
   );
@@ -73,7 +73,7 @@ export function ReplaceDialog({ node }: { node: NodeDetail }) {
   const id = String(node.node_id);
   const change = useChange(
     () => call(replaceNode({ path: { node_id: node.node_id }, body: { peer_address: address.trim() } })),
-    () => (notify(t('Node {id} is a member again, and copies its replicas.', { id })), close()),
+    () => (notify(t('Node {id} is a member again and is re-replicating its partitions.', { id })), close()),
   );
   return (
     <Dialog title={`${t('Replace')} · ${t('Node {id}', { id })}`} action={t('Replace')} change={change} size="md">

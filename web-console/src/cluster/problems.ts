@@ -1,4 +1,4 @@
-// What is wrong with the cluster, each with its reason and the next step. Causes come before their effects.
+// Builds the list of cluster problems, each with a reason and a next step. Causes are listed before their effects.
 
 import type { LinkProps } from '@tanstack/react-router';
 import type { ClusterDetail, FaultDetail } from '../api';
@@ -9,24 +9,24 @@ export type HealthProblem = { tone: Tone; title: string; reason: string; next: s
 
 /** A fault without a next step here has the advice of the node. */
 const FAULTS: Record<string, [title: Message, next?: Message]> = {
-  'node-lease-expired': ['A node serves no requests', 'Check that most nodes run, and the network between them.'],
+  'node-lease-expired': ['A node is not serving requests', 'Check that a majority of the nodes are running and can reach each other.'],
   'metadata-differs': ['The metadata of two nodes differs'],
-  'no-controller': ['A node reaches no controller', 'Check that most nodes run, and the network between them.'],
-  'node-unresponsive': ['A node does not answer'],
+  'no-controller': ['A node cannot reach the controller', 'Check that a majority of the nodes are running and can reach each other.'],
+  'node-unresponsive': ['A node is not responding'],
   'partition-offline': ['A partition is offline'],
-  'no-leader': ['A partition is offline', 'Start the nodes that have its replicas.'],
-  'partition-read-only': ['A partition takes no writes'],
-  'not-enough-replicas': ['A partition takes no writes', 'Start the nodes that have its replicas.'],
+  'no-leader': ['A partition is offline', 'Start the nodes that host its replicas.'],
+  'partition-read-only': ['A partition is not accepting writes'],
+  'not-enough-replicas': ['A partition is not accepting writes', 'Start the nodes that host its replicas.'],
   'replica-diverged': ['A replica has records that its leader lacks'],
   'replica-damaged': ['A replica is damaged'],
-  'peer-unreachable': ['Two nodes do not reach each other'],
-  'disk-stalled': ['A partition takes no writes'],
+  'peer-unreachable': ['Two nodes cannot reach each other'],
+  'disk-stalled': ['A partition is not accepting writes'],
   'disk-full': [
     'The disk of node {id} is full',
-    'Grow the disk, remove other files from it, or lower the retention of a large topic. The node then goes on by itself.',
+    'Expand the disk, remove other files from it, or lower the retention of a large topic. The node then recovers automatically.',
   ],
-  'replica-stalled': ['A replica is behind and copies nothing'],
-  'limit-exhausted': ['Requests wait long for a limit of node {id}'],
+  'replica-stalled': ['A replica is behind and making no progress'],
+  'limit-exhausted': ['Requests are delayed by a resource limit on node {id}'],
   'compaction-failed': ['A compaction has failed'],
 };
 
@@ -46,7 +46,7 @@ const WITHOUT_MAJORITY = ['node-lease-expired', 'no-controller', 'node-unrespons
 const hasFault = ({ health }: ClusterDetail, code: string) => health.faults.some((fault) => fault.code === code);
 
 const lacking = ({ under_replicated_partitions: n }: ClusterDetail) =>
-  n > 0 ? t('{n} {n|partition lacks|partitions lack} a replica, so another failure can stop writes.', { n }) : '';
+  n > 0 ? t('{n} {n|partition is|partitions are} under-replicated, so another failure can stop writes.', { n }) : '';
 
 function placeAndDetail({ node_id: node, topic, partition, detail }: FaultDetail) {
   const place = [node !== undefined && t('Node {id}', { id: String(node) }), topic && `${topic}-${partition}`];
@@ -59,8 +59,8 @@ function majorityProblem({ health }: ClusterDetail): HealthProblem {
   const silent = health.faults.filter((fault) => fault.code === 'node-unresponsive').map((fault) => `${placeAndDetail(fault)}.`);
   return {
     tone: 'bad',
-    title: t('This node reaches no majority'),
-    reason: [t('It serves no requests until it does.'), ...silent].join(' '),
+    title: t('This node cannot reach a majority'),
+    reason: [t('It cannot serve requests until it reaches a majority of the voters.'), ...silent].join(' '),
     next: t(
       'Start the nodes that are down, and check the network. If their data is lost, follow "Recover from a lost majority" in the guide.',
     ),
@@ -76,7 +76,7 @@ function faultProblems(cluster: ClusterDetail): HealthProblem[] {
     const more = others ? ` (${t('and {n} more', { n: others })})` : '';
     const { title, next } = describeFault(fault);
     if (fault.code === 'disk-full') {
-      const reason = `${t('The node takes no records. Partitions with enough replicas on other nodes still do.')} ${lacking(cluster)}`;
+      const reason = `${t('The node is rejecting writes. Partitions with enough replicas on other nodes remain writable.')} ${lacking(cluster)}`;
       return { tone: 'bad', title: title + more, reason, next, link: largestTopics() };
     }
     return {
@@ -97,13 +97,13 @@ export function nodeProblems(cluster: ClusterDetail): HealthProblem[] {
     .map(({ node_id: id, client_address: address }): HealthProblem => ({
       tone: 'bad',
       title: t('Node {id} is down', { id: String(id) }),
-      reason: `${t('It does not answer at {address}, or it is still starting.', { address })} ${lacking(cluster)}`,
-      next: t('Read its log, and start it again. It then copies what it has missed. If its data is lost, replace it.'),
+      reason: `${t('It is not responding at {address}, or it is still starting.', { address })} ${lacking(cluster)}`,
+      next: t("Check the node's log and restart it. It then catches up automatically. If its data is lost, replace it."),
       link: { label: t('Replace the node'), to: { to: '/cluster', search: { dialog: `replace-${id}` } } },
     }));
 
   if (controller === undefined && !hasFault(cluster, 'no-controller')) {
-    const next = t('Check that most nodes run, and the network between them.');
+    const next = t('Check that a majority of the nodes are running and can reach each other.');
     problems.push({
       tone: 'bad',
       title: t('There is no controller'),
@@ -113,7 +113,7 @@ export function nodeProblems(cluster: ClusterDetail): HealthProblem[] {
   }
   if (lacksMajority(cluster)) problems.unshift(majorityProblem(cluster));
   if (lacking(cluster) && problems.length === 0 && !hasFault(cluster, 'disk-full')) {
-    const next = t('After a restart, wait for the node to catch up. If this stays, check the disks and the network.');
+    const next = t('After a restart, wait for the node to catch up. If the problem persists, check the disks and the network.');
     problems.push({ tone: 'warning', title: t('Replicas are behind'), reason: lacking(cluster), next });
   }
   return problems;

@@ -1,4 +1,4 @@
-// Edits the configs of a topic or of the cluster. Changes are collected, and their plan is shown before they are applied.
+// Edits topic or cluster configs. Changes are collected and previewed before they are applied.
 
 import { ActionIcon, Alert, Badge, Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -122,7 +122,7 @@ function PlanDialog({ owner, configs, alter, edits, onApplied }: Props & { edits
   const plan = useQuery({ ...ONCE, queryKey: ['config-plan', edits], queryFn: () => alter(edits, true) });
   const change = useChange(
     () => alter(edits, false),
-    () => (notify(t('The configs are changed.')), close(), onApplied()),
+    () => (notify(t('The configs were changed.')), close(), onApplied()),
   );
   const rows = Object.keys(edits).map((name) => ({ name, before: configs[name]?.value ?? '', after: plan.data?.[name]?.value ?? '' }));
   const shown = (name: string, value: string) => (
@@ -138,7 +138,9 @@ function PlanDialog({ owner, configs, alter, edits, onApplied }: Props & { edits
       <Loaded query={plan}>
         {() => (
           <>
-            {owner === 'cluster' && <Text size="sm">{t('The change applies at once to every topic that has no value of its own.')}</Text>}
+            {owner === 'cluster' && (
+              <Text size="sm">{t('The change applies immediately to every topic that does not override the config.')}</Text>
+            )}
             <DataTable
               label={t('Plan')}
               pageName="plan"
@@ -151,7 +153,7 @@ function PlanDialog({ owner, configs, alter, edits, onApplied }: Props & { edits
               ]}
             />
             {rows.some((row) => deletesRecords(topicConfigOf(row.name), row.before, row.after)) && (
-              <Alert color="yellow">{t('With this change, the node may delete records that exist now.')}</Alert>
+              <Alert color="yellow">{t('This change may cause existing records to be deleted.')}</Alert>
             )}
           </>
         )}

@@ -1,4 +1,4 @@
-// One consumer group: its trend, its members, and how far it is in each partition.
+// A consumer group's page: its lag trend, its members, and its offset in each partition.
 
 import { Alert, Badge, Button, NativeSelect, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -163,7 +163,7 @@ function Members({ group }: { group: GroupDetail }) {
               <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
                 {owned(row.assignment) || '–'}
                 {row.revoking.length > 0 && (
-                  <span className="warning"> · {t('giving up {partitions}', { partitions: owned(row.revoking) })}</span>
+                  <span className="warning"> · {t('revoking {partitions}', { partitions: owned(row.revoking) })}</span>
                 )}
               </Text>
             ),
@@ -224,11 +224,11 @@ function DeleteDialog({ detail }: { detail: GroupDetail }) {
   const [unread] = useState([...new Set(detail.partitions.map((it) => it.topic))].filter((it) => !read.has(it)));
   const whole = useChange(
     () => call(deleteGroup({ path: { group } })),
-    () => (notify(t('{name} is deleted.', { name: group })), navigate({ to: '/groups', replace: true })),
+    () => (notify(t('{name} was deleted.', { name: group })), navigate({ to: '/groups', replace: true })),
   );
   const part = useChange(
     () => call(deleteOffsets({ path: { group }, query: { topic } })),
-    () => (notify(t('The offsets are deleted.')), close()),
+    () => (notify(t('The offsets were deleted.')), close()),
   );
   return (
     <Dialog title={topic ? t('Delete offsets') : t('Delete the group')} action={t('Delete')} change={topic ? part : whole} confirm={group}>
@@ -241,7 +241,9 @@ function DeleteDialog({ detail }: { detail: GroupDetail }) {
         />
       )}
       <Text size="sm">
-        {topic ? t('The group loses its offsets in this topic. The records stay.') : t('The group loses its offsets. The records stay.')}
+        {topic
+          ? t("The group's offsets for this topic will be deleted. The records are kept.")
+          : t("The group's offsets will be deleted. The records are kept.")}
       </Text>
     </Dialog>
   );

@@ -1,4 +1,4 @@
-// The list of consumer groups. Those that are furthest behind come first.
+// The list of consumer groups, with the largest lag first.
 
 import { Group, Text } from '@mantine/core';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
@@ -58,7 +58,7 @@ export function GroupTable({ topic }: { topic?: string }) {
     <Loaded query={groups}>
       {({ items, total }) =>
         total === 0 && !seesAll && !query.contains ? (
-          <Empty title={t('There are no groups that you may see.')} />
+          <Empty title={t('There are no groups that you are allowed to see.')} />
         ) : total === 0 ? (
           <Empty title={query.contains ? t('No group has this name.') : t('There are no groups yet.')}>
             {!query.contains && (

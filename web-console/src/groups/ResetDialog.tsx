@@ -31,14 +31,14 @@ export function ResetDialog({ group }: { group: GroupDetail }) {
 
   const span = parseDuration(form.span);
   const modes: Record<string, [label: string, target: Target]> = {
-    back: [t('Back by a time in each partition'), { back: span }],
-    ago: [t('To a time before now'), { timestamp: span === undefined ? undefined : now - span }],
+    back: [t('Rewind each partition by a duration'), { back: span }],
+    ago: [t('To a duration before now'), { timestamp: span === undefined ? undefined : now - span }],
     time: [t('To a date and time'), { timestamp: form.time }],
     earliest: [t('To the start'), { at: 'earliest' }],
     latest: [t('To the end'), { at: 'latest' }],
     shift: [t('By a number of records'), { shift_by: /^[-+]?\d{1,15}$/.test(form.number) ? Number(form.number) : undefined }],
     offset: [t('To an offset'), { offset: toInteger(form.number) }],
-    copy: [t('To where another group is'), { other: form.other || undefined }],
+    copy: [t("To another group's offsets"), { other: form.other || undefined }],
   };
   const target = modes[form.mode]![1];
   const isValid = Object.values(target).every((value) => value !== undefined);
@@ -99,7 +99,7 @@ export function ResetDialog({ group }: { group: GroupDetail }) {
         {form.mode === 'time' && <TimeInput label={t('Time')} value={form.time} onChange={(time) => set({ time })} />}
         {['shift', 'offset'].includes(form.mode) && (
           <TextInput
-            label={form.mode === 'shift' ? t('Records; negative is back') : t('Offset')}
+            label={form.mode === 'shift' ? t('Records (negative to rewind)') : t('Offset')}
             value={form.number}
             error={!isValid && form.number !== ''}
             onChange={({ target }) => set({ number: target.value })}
@@ -119,8 +119,9 @@ export function ResetDialog({ group }: { group: GroupDetail }) {
           {() => (
             <>
               <Text size="sm" role="status">
-                {target.timestamp !== undefined && `${t('The group continues at {time}.', { time: time(target.timestamp).slice(0, 19) })} `}
-                {t('It reads {again} {again|record|records} again and skips {skipped}.', { again: total(-1), skipped: total(1) })}
+                {target.timestamp !== undefined &&
+                  `${t('The group will resume at {time}.', { time: time(target.timestamp).slice(0, 19) })} `}
+                {t('It will reread {again} {again|record|records} and skip {skipped}.', { again: total(-1), skipped: total(1) })}
               </Text>
               <DataTable
                 label={t('Plan')}
@@ -156,7 +157,7 @@ function Undo({ group, offsets, onDone }: { group: string; offsets: PlannedOffse
   return (
     <>
       <Group justify="space-between">
-        {t('The offsets are reset.')}
+        {t('The offsets were reset.')}
         {old.length > 0 && (
           <Button size="xs" variant="default" loading={undo.isPending} onClick={() => undo.mutate()}>
             {t('Undo')}

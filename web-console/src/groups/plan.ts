@@ -1,4 +1,4 @@
-// Makes the plan for a reset of offsets. Nothing is changed.
+// Computes the new offsets for an offset reset, without committing them.
 
 import { call, getGroupOffsets, getOffsets, type PlannedOffset, resetOffsets, type ResetOffsets } from '../api';
 import { search } from '../records/record';

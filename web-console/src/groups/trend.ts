@@ -1,4 +1,4 @@
-// Says whether a group keeps up, and if not, why.
+// Determines whether a consumer group is keeping up with its topics, and if not, why.
 
 import type { GroupStatsItem } from '../api';
 import { count, duration } from '../lib/format';
@@ -31,17 +31,17 @@ export function trend({
       next: t('Start its consumers, or delete the group if nobody needs it.'),
     };
   if (stalled >= STUCK) {
-    const reason = t('The group has members, but they have committed nothing for {time}. They may hang at a record.', {
+    const reason = t('The group has members, but they have committed nothing for {time}. They may be blocked on a record.', {
       time: duration(stalled),
     });
     return {
       tone: 'bad',
       summary: t('Stuck: no commits'),
       reason,
-      next: t('Read the log of its consumers, and restart them. The page of the group leads to the record that is next.'),
+      next: t("Check the consumers' logs and restart them. The group's page links to the next unread record."),
     };
   }
-  const reason = t('In the last 30 seconds it has read {read} records per second, and {written} were written.', {
+  const reason = t('In the last 30 seconds, the group read {read} records per second, while {written} per second were written.', {
     read: count(read),
     written: count(written),
   });

@@ -1,4 +1,4 @@
-// Numbers, sizes, durations and times as text, and back.
+// Formats and parses numbers, sizes, durations and times.
 
 import { TZDate } from '@date-fns/tz';
 import { preferences, timeZone } from './preferences';

@@ -1,5 +1,5 @@
-// Finds the parts of a valid JSON text without parsing them. So numbers keep their digits, and a large value is read only as deep as it is
-// shown.
+// Locates the elements of a valid JSON text without parsing them. This keeps every digit of large numbers, and a large
+// value is scanned only as deeply as it is displayed.
 
 /** The text of a field or element, with the whitespace around it. */
 export type Member = { name?: string; text: string };
@@ -34,7 +34,7 @@ export function* members(text: string): Generator<Member> {
   }
 }
 
-/** Parses an answer that has `records`. The `value` of each record stays JSON text. */
+/** Parses a response that has `records`. The `value` of each record stays JSON text. */
 export function parseWithRecords<T>(text: string): T {
   const parse = (text: string, special: string, read: (text: string) => unknown) =>
     Object.fromEntries(Array.from(members(text), (it) => [it.name, it.name === special ? read(it.text) : JSON.parse(it.text)]));

@@ -1,43 +1,43 @@
-// The texts of the overview and about health in Simplified Chinese. They are a part of zh.ts.
+// Simplified Chinese translations for the overview and cluster health. Included by zh.ts.
 
 export const overview = {
-  'After a restart, wait for the node to catch up. If this stays, check the disks and the network.':
+  'After a restart, wait for the node to catch up. If the problem persists, check the disks and the network.':
     '如果刚重启，请等待节点追上进度。若持续如此，请检查磁盘和网络。',
-  'Check that most nodes run, and the network between them.': '请确认多数节点在运行，并检查它们之间的网络。',
+  'Check that a majority of the nodes are running and can reach each other.': '请确认多数节点在运行，并检查它们之间的网络。',
   'Cluster healthy': '集群健康',
   'Groups that are furthest behind': '积压最多的消费组',
   'Health unknown': '健康状况未知',
   Healthy: '健康',
-  'It does not answer at {address}, or it is still starting.': '它在 {address} 无响应，或仍在启动。',
-  'Lacks a replica': '缺少副本',
+  'It is not responding at {address}, or it is still starting.': '它在 {address} 无响应，或仍在启动。',
+  'Under-replicated': '缺少副本',
   'Leads {leaders} of its {n} {n|partition|partitions}': '{n} 个分区，领导其中 {leaders} 个',
-  'Lower the retention of a large topic, or grow the disk.': '请缩短大主题的保留期，或扩容磁盘。',
-  'Grow the disk, remove other files from it, or lower the retention of a large topic. The node then goes on by itself.':
+  'Lower the retention of a large topic, or expand the disk.': '请缩短大主题的保留期，或扩容磁盘。',
+  'Expand the disk, remove other files from it, or lower the retention of a large topic. The node then recovers automatically.':
     '请扩容磁盘、删除其上的其他文件，或缩短大主题的保留期。之后节点会自动恢复。',
   'The disk of node {id} is full': '节点 {id} 的磁盘已满',
-  'The node takes no records. Partitions with enough replicas on other nodes still do.':
+  'The node is rejecting writes. Partitions with enough replicas on other nodes remain writable.':
     '该节点不再接收记录。在其他节点上有足够副本的分区仍可写入。',
-  'This node reaches no majority': '本节点联系不上多数节点',
-  'It serves no requests until it does.': '在此之前它不处理任何请求。',
+  'This node cannot reach a majority': '本节点联系不上多数节点',
+  'It cannot serve requests until it reaches a majority of the voters.': '在此之前它不处理任何请求。',
   'Start the nodes that are down, and check the network. If their data is lost, follow "Recover from a lost majority" in the guide.':
     '请启动宕机的节点并检查网络。若其数据已丢失，请按指南中的“Recover from a lost majority”操作。',
   '{size} of records': '记录共 {size}',
   'Disk full': '磁盘已满',
-  'Start the nodes that have its replicas.': '请启动持有其副本的节点。',
+  'Start the nodes that host its replicas.': '请启动持有其副本的节点。',
   'Next step:': '下一步：',
   'No group is behind.': '没有积压的消费组。',
   'No queue is behind.': '没有积压的队列。',
   'Node {id} is down': '节点 {id} 已宕机',
-  'Nothing has changed since this node has started.': '自本节点启动以来没有变更。',
+  'Nothing has changed since this node started.': '自本节点启动以来没有变更。',
   'Open the group': '打开消费组',
   'Open the queue': '打开队列',
   'Queues that are furthest behind': '积压最多的队列',
-  'Read its log, and start it again. It then copies what it has missed. If its data is lost, replace it.':
+  "Check the node's log and restart it. It then catches up automatically. If its data is lost, replace it.":
     '请查看它的日志并重新启动，它会补齐缺失的数据。如果数据已丢失，请替换它。',
-  'Read the log of its consumers, and restart them. The page of the group leads to the record that is next.':
+  "Check the consumers' logs and restart them. The group's page links to the next unread record.":
     '请查看消费者的日志并重启它们。消费组页面可跳转到下一条记录。',
   'Recent changes': '最近的变更',
-  'Remove this cause. The queue drops no record meanwhile.': '请排除此原因。在此期间队列不会丢弃记录。',
+  'Fix this problem. The queue drops no records in the meantime.': '请排除此原因。在此期间队列不会丢弃记录。',
   'Replace the node': '替换节点',
   'Replicas are behind': '副本落后',
   'Show all faults': '显示全部故障',
@@ -45,22 +45,22 @@ export const overview = {
   'Show the overview': '显示概览',
   'Start its consumers, or delete the group if nobody needs it.': '请启动其消费者；如果不再需要，可删除该消费组。',
   'Start more consumers, up to one for each partition.': '请启动更多消费者，每个分区最多一个。',
-  'The cluster is healthy. All partitions take writes.': '集群健康，所有分区均可写入。',
+  'The cluster is healthy. All partitions accept writes.': '集群健康，所有分区均可写入。',
   'The disk of node {id} is nearly full': '节点 {id} 的磁盘即将写满',
   'There are no topics yet. These commands create one and write to it:': '还没有主题。以下命令会创建一个主题并写入记录：',
   'There is no controller': '没有控制器',
   'Topics cannot be changed, and no leaders are elected.': '无法修改主题，也不会选举领导者。',
   'Write the first record': '写入第一条记录',
-  '{free} are free. A node with a full disk takes no records.': '剩余 {free}。磁盘写满的节点不再接收记录。',
-  '{n} {n|partition lacks|partitions lack} a replica, so another failure can stop writes.':
+  'Only {free} is free. A node with a full disk rejects writes.': '剩余 {free}。磁盘写满的节点不再接收记录。',
+  '{n} {n|partition is|partitions are} under-replicated, so another failure can stop writes.':
     '{n} 个分区缺少副本，再发生故障可能导致写入中断。',
-  '{n} {n|record waits|records wait}.': '{n} 条记录在等待。',
+  '{n} {n|record is|records are} waiting.': '{n} 条记录在等待。',
   'Node {name} has joined.': '节点 {name} 已加入。',
   'Node {name} came online.': '节点 {name} 已上线。',
-  'Node {name} began to stop.': '节点 {name} 开始停止。',
+  'Node {name} started shutting down.': '节点 {name} 开始停止。',
   'Node {name} went down.': '节点 {name} 已宕机。',
   'Node {name} was drained.': '节点 {name} 已排空。',
-  'Node {name} may lead again.': '节点 {name} 可重新担任领导者。',
+  'Node {name} can lead partitions again.': '节点 {name} 可重新担任领导者。',
   'Node {name} was removed.': '节点 {name} 已移除。',
   'The topic {name} was created.': '已创建主题 {name}。',
   'The topic {name} was changed.': '已修改主题 {name}。',

@@ -1,4 +1,4 @@
-// The language and the time zone. They belong to the reader, not to a view, so the browser stores them and the URL does not.
+// The user's language and time zone. They are personal settings, so they are stored in the browser and not in the URL.
 
 import { useSyncExternalStore } from 'react';
 

@@ -1,4 +1,4 @@
-// The texts about queues in Simplified Chinese, by their English text.
+// Simplified Chinese translations for queues. Included by zh.ts.
 
 export const queues = {
   Queues: '队列',
@@ -6,11 +6,11 @@ export const queues = {
   'Show the queues': '查看队列',
   'Create a queue': '创建队列',
   'No queue matches.': '没有匹配的队列。',
-  'There are no queues that you may see.': '没有你有权查看的队列。',
-  'A queue gives each record of its topics to one worker, until that acknowledges it.':
+  'There are no queues that you are allowed to see.': '没有你有权查看的队列。',
+  'A queue delivers each record of its topics to one worker at a time, until the record is acknowledged.':
     '队列把主题中的每条记录交给一个工作进程，直到它确认为止。',
   'Filter by name or topic': '按名称或主题筛选',
-  'No answer': '无响应',
+  'No response': '无响应',
   Stalled: '已停滞',
   Ready: '就绪',
   'Blocked by key': '等待同键记录',
@@ -19,8 +19,8 @@ export const queues = {
   'Being dead-lettered': '正在转为死信',
   'Dead letters': '死信',
   'Oldest ready': '最早就绪',
-  'One record of a key at a time': '同一个键每次一条',
-  'The highest priority first': '优先级高的先投递',
+  'One record per key at a time': '同一个键每次一条',
+  'Highest priority first': '优先级高的先投递',
   Filter: '过滤条件',
   'Not delivered: {lost} deleted by their topic, {expired} expired, {compacted} compacted.':
     '未投递：{lost} 条被主题删除，{expired} 条已过期，{compacted} 条被压实。',
@@ -31,15 +31,16 @@ export const queues = {
   'First record': '第一条记录',
   'Last error': '最近的错误',
   Record: '记录',
-  'The endpoint has answered {status}.': '端点返回了 {status}。',
+  'The endpoint returned {status}.': '端点返回了 {status}。',
   'Send a test': '发送测试',
   Pushes: '推送',
-  'The breaker is open: the endpoint gets only probes.': '断路器已打开：端点只会收到探测请求。',
-  'Requests at a time: {n}.': '并发请求数：{n}。',
-  Answer: '响应',
+  'The circuit breaker is open: only probe requests are sent to the endpoint.': '断路器已打开：端点只会收到探测请求。',
+  'Concurrent requests: {n}.': '并发请求数：{n}。',
+  Response: '响应',
   Settings: '设置',
   'Delete the queue': '删除队列',
-  'The queue forgets which records are done. Its topics and its dead letters stay.': '队列会忘记哪些记录已完成。它的主题和死信会保留。',
+  "The queue's delivery progress will be lost. Its topics and its dead letters are kept.":
+    '队列会忘记哪些记录已完成。它的主题和死信会保留。',
   'Redriven: {n}.': '已重新投递 {n} 条。',
   'Discarded: {n}.': '已丢弃 {n} 条。',
   'Discard all': '全部丢弃',
@@ -49,7 +50,7 @@ export const queues = {
   'Only the first {n} are listed.': '仅列出前 {n} 条。',
   Due: '到期时间',
   Worker: '工作进程',
-  'The workers get {n} {n|dead letter|dead letters} again. Nothing is written to a topic.':
+  '{n} {n|dead letter|dead letters} will be delivered to the workers again. Nothing is written to a topic.':
     '工作进程会再次收到 {n} 条死信。不会向主题写入任何内容。',
   '{n} {n|dead letter|dead letters} cannot be redriven after this.': '此后这 {n} 条死信将无法重新投递。',
 };

@@ -1,4 +1,4 @@
-// The texts about nodes, replicas and leaders in Simplified Chinese. They are a part of zh.ts.
+// Simplified Chinese translations for nodes, replicas and leaders. Included by zh.ts.
 
 export const replication = {
   'Node {id}': '节点 {id}',
@@ -7,7 +7,7 @@ export const replication = {
   Drained: '已排空',
   Drain: '排空',
   Undrain: '取消排空',
-  'The node keeps its replicas. It leads only partitions that no other node can lead, also after a restart.':
+  'The node keeps its replicas. Even after a restart, it leads only partitions that no other node can lead.':
     '节点保留其副本。只有其他节点都无法担任主副本时，它才会担任；重启后仍然如此。',
   'out of sync': '未同步',
   'being added': '添加中',
@@ -19,21 +19,21 @@ export const replication = {
   Completed: '已完成',
   Cancelled: '已取消',
   '{done} of {total} moved': '已迁移 {done} 个，共 {total} 个',
-  'waits for nodes: {nodes}': '等待节点 {nodes}',
+  'waiting for nodes: {nodes}': '等待节点 {nodes}',
   'Cancel move {id}': '取消迁移 {id}',
-  'The unfinished partitions have their former replicas again.': '未完成迁移的分区已恢复原来的副本。',
+  'Partitions that had not finished moving are back on their original replicas.': '未完成迁移的分区已恢复原来的副本。',
   'Move replicas': '迁移副本',
   'All topics': '所有主题',
-  'As many as now': '数量不变',
+  Unchanged: '数量不变',
   'At least {n}': '至少 {n} 个',
   Throttle: '限速',
   'Bytes per second for each node that gets replicas, such as 10 MiB.': '每个接收副本的节点每秒复制的字节数，例如 10 MiB。',
   'Enter at least 1 KiB.': '请至少输入 1 KiB。',
-  'Choose more nodes. Each replica of a partition needs its own.': '请选择更多节点。分区的每个副本都需要单独的节点。',
+  'Choose more nodes. Each replica of a partition needs a separate node.': '请选择更多节点。分区的每个副本都需要单独的节点。',
   'With fewer replicas, the partition survives fewer failures.': '副本减少后，分区能承受的故障也会减少。',
   'No replica would move.': '不会迁移任何副本。',
   'To copy': '需复制',
-  'Move {id} has begun.': '迁移 {id} 已开始。',
+  'Move {id} has started.': '迁移 {id} 已开始。',
   Elect: '选举',
   'Elect preferred leaders': '选举首选主副本',
   'The first replica of each partition becomes its leader, if it is in sync and not drained.':
@@ -42,19 +42,18 @@ export const replication = {
   'Transfer leadership': '转移主副本',
   'The node also becomes the first replica.': '该节点也会成为第一个副本。',
   'A transfer needs all replicas in sync, and another node that is not drained.': '转移要求所有副本均已同步，且另有未排空的节点。',
-  'No such replica can lead now.': '目前没有符合条件的副本可以担任主副本。',
+  'No eligible replica is available to lead.': '目前没有符合条件的副本可以担任主副本。',
   'Node {id} leads the partition.': '节点 {id} 已是该分区的主副本。',
   'Unclean election': '非同步副本选举',
   'Acknowledged records can be lost': '已确认的记录可能丢失',
-  'The records that the new leader lacks are lost for good. Nothing is lost if you wait for a complete replica.':
+  'Records that the new leader does not have are lost permanently. Nothing is lost if you wait for a complete replica.':
     '新的主副本缺少的记录将永久丢失。如果等待完整的副本恢复，则不会丢失记录。',
   Down: '宕机',
   'Address for other nodes': '供其他节点访问的地址',
   'Check its address below, and confirm.': '核对下方的地址，然后确认。',
-  'Node {id} is a member again, and copies its replicas.': '节点 {id} 已重新加入，正在复制其副本。',
+  'Node {id} is a member again and is re-replicating its partitions.': '节点 {id} 已重新加入，正在复制其副本。',
   Replace: '替换',
   'Replace a node only if its data is lost. Otherwise start it again.': '仅在节点数据丢失时替换它，否则请重新启动它。',
   'Start a node with the id {id} and an empty data directory.': '使用 ID {id} 和空的数据目录启动一个节点。',
   'The node can lead again. It gets its partitions back within a minute.': '该节点可以重新担任领导者，其分区将在一分钟内交还。',
-  'Lack a replica': '缺少副本',
 };

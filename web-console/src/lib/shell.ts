@@ -1,4 +1,4 @@
-// Commands for a POSIX shell.
+// Helpers for building POSIX shell commands that the user can copy.
 
 import { SERVER } from '../api';
 

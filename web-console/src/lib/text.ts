@@ -1,4 +1,4 @@
-// Texts in the reader's language. The English text is the key, and the compiler refuses one without a translation.
+// Translates text into the user's language. The English text is the key, and a missing translation is a compile error.
 
 import { preferences } from './preferences';
 import { zh } from './zh';

@@ -1,11 +1,11 @@
-// The texts about transactions in Simplified Chinese, by their English text.
+// Simplified Chinese translations for transactions. Included by zh.ts.
 
 export const transactions = {
   Transactions: '事务',
   Transaction: '事务',
   'Show open transactions': '查看未结束的事务',
   'No transaction is open.': '没有未结束的事务。',
-  'There are no transactions that you may see.': '没有你有权查看的事务。',
+  'There are no transactions that you are allowed to see.': '没有你有权查看的事务。',
   'No open transaction matches.': '没有匹配的未结束事务。',
   'Filter by id, name, caller or topic': '按 ID、名称、调用方或主题筛选',
   'Only the oldest {n} are listed.': '仅列出最早的 {n} 个。',
@@ -17,15 +17,15 @@ export const transactions = {
   Caller: '调用方',
   Deadline: '截止时间',
   Age: '已持续',
-  'The transaction is aborted.': '事务已中止。',
+  'The transaction was aborted.': '事务已中止。',
   'Abort the transaction': '中止事务',
-  'No reader gets its records, and its commit fails.': '它的记录不会被任何读取方读到，它的提交将会失败。',
-  'Its offsets for {names} are dropped.': '它为 {names} 写入的偏移量将被丢弃。',
+  'Consumers will not receive its records, and its commit will fail.': '它的记录不会被任何读取方读到，它的提交将会失败。',
+  'Its offset commits for {names} will be discarded.': '它为 {names} 写入的偏移量将被丢弃。',
   'First offset': '首个偏移量',
-  'Waits at offset {offset} for a transaction': '在偏移量 {offset} 处等待某个事务',
-  'Waits at offset {offset} for transaction {name}': '在偏移量 {offset} 处等待事务 {name}',
+  'Blocked at offset {offset} by a transaction': '在偏移量 {offset} 处等待某个事务',
+  'Blocked at offset {offset} by transaction {name}': '在偏移量 {offset} 处等待事务 {name}',
   'Later records appear when the transaction ends': '事务结束后才会显示之后的记录',
-  'You need the right "{operation}" on the transactional id {name}.': '你需要事务 ID {name} 的“{operation}”权限。',
-  'Markers and uncommitted records of transactions take offsets too, and are not shown.':
+  'You need the "{operation}" permission on the transactional id {name}.': '你需要事务 ID {name} 的“{operation}”权限。',
+  'Transaction markers and uncommitted records also occupy offsets, but are not shown.':
     '事务的标记和未提交的记录也占用偏移量，但不会显示。',
 };

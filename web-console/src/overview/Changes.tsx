@@ -10,10 +10,10 @@ const LISTED = 8;
 const KINDS: Record<string, Message> = {
   'node-added': 'Node {name} has joined.',
   'node-online': 'Node {name} came online.',
-  'node-stopping': 'Node {name} began to stop.',
+  'node-stopping': 'Node {name} started shutting down.',
   'node-down': 'Node {name} went down.',
   'node-drained': 'Node {name} was drained.',
-  'node-undrained': 'Node {name} may lead again.',
+  'node-undrained': 'Node {name} can lead partitions again.',
   'node-removed': 'Node {name} was removed.',
   'topic-created': 'The topic {name} was created.',
   'topic-changed': 'The topic {name} was changed.',
@@ -33,7 +33,7 @@ export function Changes({ changes }: { changes: ClusterChange[] }) {
         ))}
         {changes.length === 0 && (
           <Text size="sm" c="dimmed">
-            {t('Nothing has changed since this node has started.')}
+            {t('Nothing has changed since this node started.')}
           </Text>
         )}
       </div>

@@ -1,4 +1,4 @@
-// The first page: what is wrong and what to do about it, then nodes, rates, backlogs and changes.
+// The start page: current problems with next steps, then nodes, throughput, backlogs and recent changes.
 
 import { Badge, Button, Group, SimpleGrid, Stack, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -65,8 +65,8 @@ function diskProblems(cluster: ClusterDetail, stats?: ClusterStats): HealthProbl
   return nodes.map((node) => ({
     tone: 'warning',
     title: t('The disk of node {id} is nearly full', { id: String(node.node_id) }),
-    reason: t('{free} are free. A node with a full disk takes no records.', { free: bytes(node.disk_free_bytes ?? 0) }),
-    next: t('Lower the retention of a large topic, or grow the disk.'),
+    reason: t('Only {free} is free. A node with a full disk rejects writes.', { free: bytes(node.disk_free_bytes ?? 0) }),
+    next: t('Lower the retention of a large topic, or expand the disk.'),
     link: largestTopics(),
   }));
 }

@@ -31,7 +31,7 @@ export function useBacklogProblems(): HealthProblem[] {
   const byUrgency = groups.toSorted((a, b) => Number(b.member_count > 0) - Number(a.member_count > 0));
   const ofGroups = byUrgency.flatMap(({ group_id: group, ...facts }): HealthProblem[] => {
     const { summary, reason, next } = trend(facts);
-    const waiting = t('{n} {n|record waits|records wait}.', { n: facts.lag_records });
+    const waiting = t('{n} {n|record is|records are} waiting.', { n: facts.lag_records });
     const link: HealthProblem['link'] = { label: t('Open the group'), to: { to: '/groups/$group', params: { group } } };
     return next ? [{ tone: 'warning', title: `${t('Group')} ${group} · ${summary}`, reason: `${reason} ${waiting}`, next, link }] : [];
   });
@@ -40,7 +40,7 @@ export function useBacklogProblems(): HealthProblem[] {
       tone: 'warning',
       title: `${t('Queue')} ${queue} · ${t('Stalled')}`,
       reason: detail,
-      next: t('Remove this cause. The queue drops no record meanwhile.'),
+      next: t('Fix this problem. The queue drops no records in the meantime.'),
       link: { label: t('Open the queue'), to: { to: '/queues/$queue', params: { queue } } },
     })),
   );

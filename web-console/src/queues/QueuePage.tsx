@@ -1,4 +1,4 @@
-// One queue: its figures, the keys that hold up records, its records, and its pushes.
+// A queue's page: its statistics, the keys with the largest backlog, its records, and its webhook pushes.
 
 import { Alert, Button, Code, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -154,7 +154,7 @@ function Keys({ status: { longest_keys: keys = [] } }: { status: QueueStatus }) 
 function Pushes({ queue: { name: queue, push }, status }: Props) {
   const test = useChange(
     () => call(testPush({ path: { queue } })),
-    ({ status, error }) => notify(error ?? t('The endpoint has answered {status}.', { status: String(status) })),
+    ({ status, error }) => notify(error ?? t('The endpoint returned {status}.', { status: String(status) })),
   );
   if (!push) return null;
   const { breaker_open, window = 0, attempts = [] } = status.push ?? {};
@@ -168,7 +168,9 @@ function Pushes({ queue: { name: queue, push }, status }: Props) {
       <Failure error={test.error} />
       <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
         <Code>{push.url}</Code>{' '}
-        {breaker_open ? t('The breaker is open: the endpoint gets only probes.') : t('Requests at a time: {n}.', { n: window })}
+        {breaker_open
+          ? t('The circuit breaker is open: only probe requests are sent to the endpoint.')
+          : t('Concurrent requests: {n}.', { n: window })}
       </Text>
       {attempts.length > 0 && (
         <DataTable
@@ -179,7 +181,7 @@ function Pushes({ queue: { name: queue, push }, status }: Props) {
           columns={[
             { title: t('Time'), cell: (row) => time(row.time).slice(11) },
             { title: 'webhook-id', isMinor: true, cell: (row) => <span className="name mono">{row.id}</span> },
-            { title: t('Answer'), cell: (row) => <Shortened text={row.error ?? String(row.status)} /> },
+            { title: t('Response'), cell: (row) => <Shortened text={row.error ?? String(row.status)} /> },
             { title: t('Records'), isNumber: true, isMinor: true, cell: (row) => count(row.records) },
             { title: 'ms', isNumber: true, cell: (row) => count(row.duration_ms) },
           ]}
@@ -222,11 +224,11 @@ function DeleteDialog({ queue }: { queue: string }) {
   const navigate = useNavigate();
   const change = useChange(
     () => call(deleteQueue({ path: { queue } })),
-    () => (notify(t('{name} is deleted.', { name: queue })), navigate({ to: '/queues', replace: true })),
+    () => (notify(t('{name} was deleted.', { name: queue })), navigate({ to: '/queues', replace: true })),
   );
   return (
     <Dialog title={t('Delete the queue')} action={t('Delete')} change={change} confirm={queue}>
-      <Text size="sm">{t('The queue forgets which records are done. Its topics and its dead letters stay.')}</Text>
+      <Text size="sm">{t("The queue's delivery progress will be lost. Its topics and its dead letters are kept.")}</Text>
     </Dialog>
   );
 }

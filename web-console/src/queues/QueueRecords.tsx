@@ -148,7 +148,7 @@ function ChoiceDialog({ queue, choice, n }: { queue: string; choice: Choice; n: 
     >
       <Text size="sm">
         {isRedrive
-          ? t('The workers get {n} {n|dead letter|dead letters} again. Nothing is written to a topic.', { n })
+          ? t('{n} {n|dead letter|dead letters} will be delivered to the workers again. Nothing is written to a topic.', { n })
           : t('{n} {n|dead letter|dead letters} cannot be redriven after this.', { n })}
       </Text>
     </Dialog>

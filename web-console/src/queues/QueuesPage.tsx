@@ -52,9 +52,9 @@ export function QueuesPage() {
     </>
   );
   const empty = (
-    <Empty title={q ? t('No queue matches.') : t('There are no queues that you may see.')}>
+    <Empty title={q ? t('No queue matches.') : t('There are no queues that you are allowed to see.')}>
       <Text size="sm" c="dimmed">
-        {t('A queue gives each record of its topics to one worker, until that acknowledges it.')}
+        {t('A queue delivers each record of its topics to one worker at a time, until the record is acknowledged.')}
       </Text>
     </Empty>
   );
@@ -110,8 +110,8 @@ function CreateDialog() {
   );
   const orders = [
     { value: 'none', label: t('None') },
-    { value: 'key', label: t('One record of a key at a time') },
-    { value: 'priority', label: t('The highest priority first') },
+    { value: 'key', label: t('One record per key at a time') },
+    { value: 'priority', label: t('Highest priority first') },
   ];
   return (
     <Dialog title={t('Create a queue')} action={t('Create')} change={change} isReady={queue !== '' && body.topics.length > 0}>

@@ -6,7 +6,7 @@ import { Status } from '../ui/Status';
 
 export function QueueState({ queue: { paused, status } }: { queue: QueueDetail }) {
   if (paused) return <Status tone="warning">{t('Paused')}</Status>;
-  if (!status) return <Status tone="bad">{t('No answer')}</Status>;
+  if (!status) return <Status tone="bad">{t('No response')}</Status>;
   return status.stalls.length > 0 ? <Status tone="bad">{t('Stalled')}</Status> : <Status tone="good">{t('Running')}</Status>;
 }
 

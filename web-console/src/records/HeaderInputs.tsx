@@ -1,4 +1,4 @@
-// The headers of a new record. A header that is not edited stays as it is, also if its value is null or not text.
+// Input fields for a new record's headers. An unedited header is preserved, even if its value is null or binary.
 
 import { ActionIcon, Button, Group, Stack, TextInput } from '@mantine/core';
 import { Plus, X } from 'lucide-react';

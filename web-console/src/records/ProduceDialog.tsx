@@ -1,4 +1,4 @@
-// Writes one record. If a record is open, the form begins as a copy of it.
+// The dialog that produces one record. If a record is open, the form starts as a copy of it.
 
 import { NativeSelect, SegmentedControl, Textarea, TextInput } from '@mantine/core';
 import { useMemo, useState } from 'react';
@@ -52,7 +52,7 @@ function Form({ original }: { original: Partial<Row> }) {
     partition: toInteger(form.partition),
     [form.type]: form.type === 'tombstone' || form.content,
   };
-  // If the answer is lost, the same form is written only once.
+  // If the response is lost, submitting the same form again creates no duplicate.
   const key = useMemo(randomKey, [form]);
   const change = useChange(
     () => produce(topic.name, [encode(row)], key),
@@ -81,12 +81,12 @@ function Form({ original }: { original: Partial<Row> }) {
         />
         <NativeSelect
           label={t('Partition')}
-          data={[{ value: '', label: t('By the key') }, ...topic.partitions.map((it) => String(it.partition))]}
+          data={[{ value: '', label: t('By key') }, ...topic.partitions.map((it) => String(it.partition))]}
           {...field('partition')}
         />
       </div>
       <SegmentedControl
-        aria-label={t('Type of the value')}
+        aria-label={t('Value type')}
         value={form.type}
         data={Object.entries(types).map(([value, label]) => ({ value, label }))}
         onChange={(type) => setForm({ ...form, type: type as typeof form.type })}
@@ -103,7 +103,7 @@ function Form({ original }: { original: Partial<Row> }) {
           placeholder={form.type === 'value' ? '{"hello": "world"}' : undefined}
           {...(first.content.length > EDITED_CHARACTERS_MAX && {
             disabled: true,
-            value: t('The value is too large to edit. It is written as it is.'),
+            value: t('The value is too large to edit. It will be written unchanged.'),
           })}
         />
       )}

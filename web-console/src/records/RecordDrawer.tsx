@@ -52,7 +52,7 @@ export function RecordDrawer({ id }: { id: string }) {
           ) : (
             <Empty title={t('There is no record at this offset. It may have been deleted.')}>
               <Text size="sm" c="dimmed">
-                {t('Markers and uncommitted records of transactions take offsets too, and are not shown.')}
+                {t('Transaction markers and uncommitted records also occupy offsets, but are not shown.')}
               </Text>
             </Empty>
           )
@@ -100,7 +100,7 @@ function Detail({ row }: { row: Row }) {
     <Stack>
       <Group gap="xs">
         <Button size="xs" variant="default" leftSection={<UnfoldVertical />} loading={around.isPending} onClick={() => around.mutate()}>
-          {t('Records around it')}
+          {t('Surrounding records')}
         </Button>
         <Button size="xs" variant="default" leftSection={<Repeat />} onClick={() => dialog.open('replay')}>
           {t('Replay')}

@@ -1,4 +1,4 @@
-// The records of a topic: a search or a live tail, and what can be done with its records.
+// A topic's Records tab: a search or a live tail, and the actions on the listed records.
 
 import { Alert, Anchor, Badge, Button, Group, Loader, Menu, Progress, Text } from '@mantine/core';
 import { ChevronsUp, Download, Pause, Play, Repeat } from 'lucide-react';
@@ -49,10 +49,10 @@ function SearchResults({ selection }: { selection: Selection }) {
   const reasons = {
     running: '',
     end: t('The search is complete.'),
-    limit: t('More follow at the end of the list.'),
+    limit: t('Scroll to the end of the list to load more.'),
     time: t('Paused after 10 seconds.'),
-    stopped: t('You have stopped the search.'),
-    failed: t('The search has failed.'),
+    stopped: t('You stopped the search.'),
+    failed: t('The search failed.'),
   };
   const isBrowsing = !isFiltered && ['running', 'limit', 'end'].includes(state);
   const browsing = ranges && (
@@ -71,13 +71,13 @@ function SearchResults({ selection }: { selection: Selection }) {
         {errors > 0 && (
           <span className="warning">
             {' '}
-            {t('The expression had no result for {n}, for example because a field is missing.', { n: errors })}
+            {t('The expression could not be evaluated for {n} {n|record|records}, for example because a field is missing.', { n: errors })}
           </span>
         )}
       </Text>
       {state !== 'end' && (
         <Button size="compact-sm" variant="light" onClick={state === 'running' ? stop : goOn}>
-          {state === 'running' ? t('Stop') : t('Go on')}
+          {state === 'running' ? t('Stop') : t('Continue')}
         </Button>
       )}
     </>
@@ -107,7 +107,7 @@ function SearchResults({ selection }: { selection: Selection }) {
       )}
       {rows.length === 0 && state !== 'failed' && ranges && (
         <Empty
-          title={state !== 'end' ? t('Nothing is found so far.') : isFiltered ? t('No record matches.') : t('There are no records here.')}
+          title={state !== 'end' ? t('Nothing found so far.') : isFiltered ? t('No record matches.') : t('There are no records here.')}
         />
       )}
     </Results>
@@ -155,7 +155,7 @@ function LiveResults({ selection }: { selection: Selection }) {
       <Text size="sm" className="counts">
         <b>{t('{n} received.', { n: received })}</b>
         {isPaused && ` ${t('{n} waiting.', { n: waiting })}`}
-        {skipped > 0 && ` ${t('{n} passed over.', { n: skipped })}`}
+        {skipped > 0 && ` ${t('{n} skipped.', { n: skipped })}`}
         {received > rows.length && ` ${t('The list keeps the newest {n}.', { n: rows.length })}`}
         {deleted > 0 && <span className="warning"> {t('{n} were deleted before they could be read.', { n: deleted })}</span>}
       </Text>

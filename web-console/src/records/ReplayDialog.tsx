@@ -25,7 +25,7 @@ export function ReplayDialog({ source }: { source: Source }) {
     await replay.run(options, signal, () => setWritten(replay.written));
     const values = { n: replay.written, target: options.target };
     const outcome = signal.aborted
-      ? t('The replay is stopped after {n} {n|record|records}.', values)
+      ? t('The replay stopped after {n} {n|record|records}.', values)
       : t('Replayed {n} {n|record|records} to {target}.', values);
     notify(replay.missing > 0 ? `${outcome} ${t('{n} were deleted before they could be read.', { n: replay.missing })}` : outcome, 10_000);
     if (!signal.aborted) close();
@@ -65,7 +65,7 @@ export function ReplayDialog({ source }: { source: Source }) {
       <Checkbox label={t('Keep the partition numbers')} {...toggle('keepsPartitions')} />
       {!change.isIdle && (
         <Text size="sm" role="status">
-          {t('{n} written.', { n: written })} {change.isError && written > 0 && t('The next try continues after them.')}
+          {t('{n} written.', { n: written })} {change.isError && written > 0 && t('A retry continues after those records.')}
         </Text>
       )}
     </Dialog>

@@ -1,4 +1,4 @@
-// The form that chooses records. It changes the URL, and the URL starts the search.
+// The record search form. Submitting it updates the URL, which in turn starts the search.
 
 import { Button, Group, NativeSelect, SegmentedControl, Stack, TextInput } from '@mantine/core';
 import { useHotkeys } from '@mantine/hooks';
@@ -106,7 +106,7 @@ export function SelectionForm({ selection, onSubmit }: { selection: Selection; o
               data={[{ value: '', label: t('All') }, ...topic.partitions.map((it) => String(it.partition))]}
               {...field('partition')}
             />
-            {!isLive && <TextInput label={t('Begin at offset')} inputMode="numeric" error={isOffsetWrong} {...field('offset')} />}
+            {!isLive && <TextInput label={t('Start at offset')} inputMode="numeric" error={isOffsetWrong} {...field('offset')} />}
             {!isLive && (
               <TimeInput label={t('From')} value={toMillis(draft.from)} onChange={(ms) => setDraft({ ...draft, from: fromMillis(ms) })} />
             )}

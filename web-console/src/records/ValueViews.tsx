@@ -37,7 +37,7 @@ export function DecodedTree({ format, value }: { format: 'msgpack' | 'cbor'; val
   if (typeof decoded === 'string') return <JsonTree json={decoded} />;
   return (
     decoded && (
-      <Alert color="yellow" title={t('The value does not have this format')}>
+      <Alert color="yellow" title={t('The value is not in this format')}>
         {decoded.message}
       </Alert>
     )

@@ -1,4 +1,4 @@
-// The fields of JSON values as columns, and JSON in colours.
+// Shows fields of JSON values as table columns, and highlights JSON syntax.
 
 import { Button } from '@mantine/core';
 import { memo, useMemo } from 'react';

@@ -1,4 +1,4 @@
-// Reads bytes in common binary formats. Bytes do not say which format they have, so the reader chooses.
+// Decodes values in common binary formats. The user chooses the format, because the bytes do not identify it.
 
 /** What 4, 8 or 16 bytes mean as a big-endian integer or as a UUID, the way Kafka's serializers write them. */
 export function asNumber(bytes: Uint8Array): string | undefined {

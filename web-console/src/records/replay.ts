@@ -16,7 +16,7 @@ export class Replay {
   written = 0;
   /** Records that were deleted before they could be read. */
   missing = 0;
-  /** The first rows as a request that may have been carried out. Until its answer is known, it has to be repeated as it is. */
+  /** The first rows as a request that may have been carried out. Until its outcome is known, it must be retried unchanged. */
   pending?: { target: string; records: string[]; key: string };
   /** The records that are not written yet, and the search for more. */
   private rows: Row[] = [];

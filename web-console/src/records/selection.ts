@@ -1,4 +1,4 @@
-// Which records a view shows: from the URL to the requests, and to the commands that do the same.
+// Converts the search criteria in the URL into API requests and into equivalent shell commands.
 
 import { SERVER, type SearchTopic, type TopicDetail } from '../api';
 import { type Commands, curl, tidegate } from '../lib/shell';

@@ -1,4 +1,4 @@
-// Runs a search page by page, and tells how far it is and why it has stopped.
+// Runs a search page by page, and reports its progress and why it stopped.
 
 import { useEffect, useEffectEvent, useRef, useState } from 'react';
 import type { SearchTopic, UnsearchedRange } from '../api';
@@ -14,7 +14,7 @@ export type Progress = {
   rows: Row[];
   scanned: number;
   errors: number;
-  /** What is not searched yet; absent before the first answer. */
+  /** What is not searched yet; absent before the first response. */
   ranges?: UnsearchedRange[];
   keyPartition?: number;
   state: 'running' | 'end' | 'limit' | 'time' | 'stopped' | 'failed';

@@ -1,4 +1,4 @@
-// A topic's rates, its groups and its partitions.
+// A topic's Overview tab: throughput, consumer groups and partitions.
 
 import { useQuery } from '@tanstack/react-query';
 import { call, getTopicStats } from '../api';

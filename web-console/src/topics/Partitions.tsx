@@ -63,7 +63,7 @@ export function Partitions() {
     { title: t('End'), isNumber: true, isMinor: isCluster, cell: (row) => row.latest_offset ?? '–' },
     { title: t('Size'), isNumber: true, isMinor: isCluster, cell: (row) => <Amount value={row.size_bytes} format={bytes} /> },
     {
-      title: t('Share'),
+      title: t('% of size'),
       isNumber: true,
       isMinor: true,
       cell: (row) => <Amount value={size && (100 * (row.size_bytes ?? 0)) / size} format={(share) => `${count(share)} %`} />,
@@ -101,7 +101,7 @@ export function Partitions() {
 function State({ state, wait }: { state: string; wait?: Wait }) {
   const states: Record<string, string> = {
     online: t('Online'),
-    'read-only': t('Takes no writes'),
+    'read-only': t('Not writable'),
     offline: t('Offline'),
   };
   if (state === 'online' && wait)

@@ -1,4 +1,4 @@
-// The frame of a topic's tabs, with its figures and its actions.
+// The layout around a topic's tabs, with the topic's statistics and actions.
 
 import { Alert, Button, Menu } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -64,7 +64,7 @@ export function TopicPage() {
       <Loaded query={query}>
         {(topic) => (
           <TopicContext value={topic} key={topic.topic_id}>
-            {topic.restoring && <Alert color="yellow">{t('The topic is closed until its restore has finished.')}</Alert>}
+            {topic.restoring && <Alert color="yellow">{t('The topic cannot be read or written until its restore has finished.')}</Alert>}
             <Faults health={topic.health} limit={3} />
             <WaitsAlert />
             <nav aria-label={t('Topic')}>

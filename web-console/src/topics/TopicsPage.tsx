@@ -1,4 +1,4 @@
-// The list of topics, with size, rate and lag. The node filters, sorts and pages it.
+// The list of topics, with size, throughput and lag. Filtering, sorting and paging are done by the node.
 
 import { Button, Checkbox, Group, Text } from '@mantine/core';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
@@ -59,7 +59,7 @@ export function TopicsPage() {
       <Loaded query={topics}>
         {({ items, total }) =>
           total === 0 && !seesAll && !query.contains ? (
-            <Empty title={t('There are no topics that you may see.')} />
+            <Empty title={t('There are no topics that you are allowed to see.')} />
           ) : total === 0 ? (
             <Empty title={query.contains ? t('No topic has this name.') : t('There are no topics yet.')}>
               {!query.contains && (

@@ -50,7 +50,7 @@ export function TrimDialog() {
   const change = useChange(
     trim,
     () => (
-      notify(t('{n} {n|record is|records are} deleted.', { n: total })),
+      notify(t('{n} {n|record was|records were} deleted.', { n: total })),
       navigate({ dialog: undefined, changed: String(Date.now()) }, true)
     ),
   );
@@ -83,7 +83,7 @@ export function TrimDialog() {
           <TextInput label={t('Offset')} inputMode="numeric" value={form.offset} onChange={({ target }) => set({ offset: target.value })} />
         )}
       </div>
-      {isCompacted && <Alert color="yellow">{t('A topic can be trimmed only if its cleanup.policy has delete.')}</Alert>}
+      {isCompacted && <Alert color="yellow">{t('A topic can be trimmed only if its cleanup.policy includes delete.')}</Alert>}
       {isValid && (
         <Loaded query={plan}>
           {() =>

@@ -47,7 +47,7 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
     retention:
       !['', '-1'].includes(form.retention) &&
       parseDuration(form.retention) === undefined &&
-      t('Add a unit: s, m (minutes), h or d. -1 is for ever.'),
+      t('Add a unit: s, m (minutes), h or d. -1 means forever.'),
     others: lines.some(([, value]) => !value) && t('Each line is name=value.'),
   };
   const policies = {
@@ -63,7 +63,9 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
       change={change}
       isReady={body.name !== '' && !Object.values(errors).some(Boolean)}
     >
-      {original && <Text size="sm">{t('The new topic gets the partitions and configs, and no records. Replay copies records.')}</Text>}
+      {original && (
+        <Text size="sm">{t('The new topic gets the same partition count and configs, but no records. Use Replay to copy records.')}</Text>
+      )}
       <TextInput label={t('Name')} data-autofocus autoComplete="off" error={errors.name} {...field('name')} />
       <div className="fields top-aligned">
         <TextInput
@@ -129,7 +131,9 @@ export function PartitionsDialog() {
         error={partitions <= now}
         onChange={({ target }) => setText(target.value)}
       />
-      <Alert color="yellow">{t('Most keys get another partition. Their new records are no longer in order with their old ones.')}</Alert>
+      <Alert color="yellow">
+        {t('Most keys will map to a different partition, so their new records will not be ordered after their old ones.')}
+      </Alert>
     </Dialog>
   );
 }
@@ -142,7 +146,7 @@ export function DeleteDialog() {
   const change = useChange(
     () => call(deleteTopic({ path: { topic: topic.name } })),
     () => {
-      notify(t('{name} is deleted.', { name: topic.name }));
+      notify(t('{name} was deleted.', { name: topic.name }));
       return navigate({ to: '/topics', replace: true });
     },
   );
@@ -180,12 +184,12 @@ export function DeleteManyDialog({ names, onDeleted }: { names: string[]; onDele
         onDeleted(topic);
       }
     },
-    () => (notify(t('{n} {n|topic is|topics are} deleted.', { n: total })), close()),
+    () => (notify(t('{n} {n|topic was|topics were} deleted.', { n: total })), close()),
   );
   if (total === 0) return null;
   return (
     <Dialog title={t('Delete {n} {n|topic|topics}', { n: total })} action={t('Delete')} change={change} confirm={`delete ${total}`}>
-      <Text size="sm">{t('These topics are deleted with all their records. It cannot be undone.')}</Text>
+      <Text size="sm">{t('These topics will be deleted with all their records. It cannot be undone.')}</Text>
       <pre className="panel code mono">{names.join('\n')}</pre>
     </Dialog>
   );

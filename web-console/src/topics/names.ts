@@ -1,4 +1,4 @@
-// Suggests topics for a part of a name.
+// Suggests topic names that match a partial name.
 
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { call, listTopics, listTopicStats, ONCE } from '../api';

@@ -1,4 +1,4 @@
-// The topic of the present page.
+// Loads the topic that the current page shows.
 
 import { createContext, use } from 'react';
 import type { TopicDetail } from '../api';

@@ -1,4 +1,4 @@
-// The transactions that have not ended, the oldest first.
+// The list of open transactions, oldest first.
 
 import { Button, Code, Group, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -26,7 +26,7 @@ export function TransactionsPage() {
   const query = useQuery(transactionsQuery());
   const [{ q = '' }] = useQueryState<'q'>();
   const dialog = useDialog<`abort-${string}`>();
-  const none = useSeesAll() ? t('No transaction is open.') : t('There are no transactions that you may see.');
+  const none = useSeesAll() ? t('No transaction is open.') : t('There are no transactions that you are allowed to see.');
   const commands = { curl: curl('/v1/transactions'), tidegate: tidegate('transaction', 'list') };
 
   const rows = query.data?.items.filter((row) => matches(row, q)) ?? [];
@@ -81,14 +81,14 @@ function AbortDialog({ transaction: { transaction_id, partitions, groups } }: { 
   const names = groups.join(', ');
   const change = useChange(
     () => call(abortTransaction({ path: { transaction_id } })),
-    () => (notify(t('The transaction is aborted.')), close()),
+    () => (notify(t('The transaction was aborted.')), close()),
   );
 
   return (
     <Dialog title={t('Abort the transaction')} action={t('Abort the transaction')} change={change}>
       <Code>{transaction_id}</Code>
-      <Text size="sm">{t('No reader gets its records, and its commit fails.')}</Text>
-      {names && <Text size="sm">{t('Its offsets for {names} are dropped.', { names })}</Text>}
+      <Text size="sm">{t('Consumers will not receive its records, and its commit will fail.')}</Text>
+      {names && <Text size="sm">{t('Its offset commits for {names} will be discarded.', { names })}</Text>}
       {partitions.length > 0 && (
         <DataTable
           label={t('Partitions')}

@@ -1,4 +1,4 @@
-// The partitions of a topic whose readers wait for a transaction.
+// Shows the partitions in which an open transaction is blocking consumers.
 
 import { Alert, Anchor } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
@@ -33,12 +33,12 @@ export function useWaits(): Wait[] {
 export function WaitsFor({ wait: { offset, transaction } }: { wait: Wait }) {
   const id = transaction?.transaction_id;
   const values = { offset: String(offset), name: transaction?.transactional_id ?? `${id?.slice(0, 8)}…` };
-  if (!id) return t('Waits at offset {offset} for a transaction', values);
+  if (!id) return t('Blocked at offset {offset} by a transaction', values);
 
   const link = (props: object) => <Link to="/transactions" search={{ q: id }} {...props} />;
   return (
     <Anchor inherit c="inherit" underline="always" title={id} renderRoot={link}>
-      {t('Waits at offset {offset} for transaction {name}', values)}
+      {t('Blocked at offset {offset} by transaction {name}', values)}
     </Anchor>
   );
 }

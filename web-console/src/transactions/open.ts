@@ -1,4 +1,4 @@
-// The transactions that have not ended.
+// Loads the open transactions.
 
 import { queryOptions } from '@tanstack/react-query';
 import { call, listTransactions, type TransactionPage } from '../api';

@@ -128,7 +128,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
       {!hasLine && (
         <Center h={HEIGHT + 28}>
           <Text size="sm" c="dimmed">
-            {t('The chart begins in a few seconds.')}
+            {t('The chart will appear in a few seconds.')}
           </Text>
         </Center>
       )}
@@ -138,7 +138,7 @@ export function Chart<Sample extends { timestamp?: number }>({ title, history, s
 
 export function TrafficCharts({ history }: { history: TrafficHistory }) {
   return (
-    <Charts title={t('Rates')}>
+    <Charts title={t('Throughput')}>
       <Chart
         title={t('Records per second')}
         history={history}

@@ -1,4 +1,4 @@
-// Tables. Their order and their page are in the URL.
+// A table whose sort order and current page are stored in the URL.
 
 import { Group, Pagination, Table, Text, TextInput, UnstyledButton } from '@mantine/core';
 import { useDebouncedCallback, useHotkeys, useMediaQuery } from '@mantine/hooks';

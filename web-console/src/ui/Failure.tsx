@@ -1,4 +1,4 @@
-// What a view shows while its data loads, if that fails, and if there is none.
+// The loading, error and empty states of a view.
 
 import { Alert, Skeleton, Stack, Text } from '@mantine/core';
 import type { UseQueryResult } from '@tanstack/react-query';
@@ -8,10 +8,10 @@ import { isForbidden, isProblem, isRetryable } from '../api';
 import { type Message, t } from '../lib/text';
 
 const NEEDED: Record<string, Message> = {
-  topic: 'You need the right "{operation}" on the topic {name}.',
-  group: 'You need the right "{operation}" on the group {name}.',
-  transactional_id: 'You need the right "{operation}" on the transactional id {name}.',
-  cluster: 'You need the right "{operation}" on the cluster.',
+  topic: 'You need the "{operation}" permission on the topic {name}.',
+  group: 'You need the "{operation}" permission on the group {name}.',
+  transactional_id: 'You need the "{operation}" permission on the transactional id {name}.',
+  cluster: 'You need the "{operation}" permission on the cluster.',
 };
 
 export function Failure({ error }: { error: unknown }) {
@@ -22,20 +22,20 @@ export function Failure({ error }: { error: unknown }) {
   const needed = isForbidden(problem) && isNamed && NEEDED[problem.resource_type ?? ''];
   if (needed) {
     return (
-      <Alert color="yellow" icon={<Lock />} title={t('A right is missing')}>
+      <Alert color="yellow" icon={<Lock />} title={t('Permission denied')}>
         {t(needed, { operation: problem.operation ?? '', name: problem.resource ?? '' })}
       </Alert>
     );
   }
   const details = problem ? (problem.errors?.map((it) => it.detail) ?? [problem.detail]) : [String((error as Error).message)];
   return (
-    <Alert color="red" icon={<CircleAlert />} title={problem?.title ?? (isRetryable(error) ? t('The node does not answer') : t('Error'))}>
+    <Alert color="red" icon={<CircleAlert />} title={problem?.title ?? (isRetryable(error) ? t('The node is not responding') : t('Error'))}>
       {details.slice(0, 3).map((detail, index) => (
         <Text key={index} size="sm">
           {detail}
         </Text>
       ))}
-      {problem?.side_effects === 'possible' && <Text size="sm">{t('The request may have been carried out.')}</Text>}
+      {problem?.side_effects === 'possible' && <Text size="sm">{t('The request may have taken effect.')}</Text>}
       {problem && (
         <Text size="xs" ff="monospace" mt={4}>
           {problem.code} · {problem.request_id}

@@ -1,4 +1,4 @@
-// The parts that all pages have: a heading with actions, figures, and sections.
+// The building blocks of a page: a heading with actions, statistics, and sections.
 
 import { Anchor, Group, Stack, Text, Title } from '@mantine/core';
 import { useDocumentTitle } from '@mantine/hooks';

@@ -1,4 +1,4 @@
-// A state in plain words. Its colour only repeats the words.
+// A status label. The text always states the status, so nothing is conveyed by colour alone.
 
 import type { ReactNode } from 'react';
 

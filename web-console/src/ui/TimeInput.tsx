@@ -1,4 +1,4 @@
-// A field for an instant, shown in the chosen time zone.
+// An input for a date and time in the user's chosen time zone.
 
 import { TextInput } from '@mantine/core';
 import { useState } from 'react';

@@ -1,11 +1,11 @@
-//! Adds to the document what applies to all operations and schemas.
+//! Adds the parts of the OpenAPI document that are common to all operations and schemas.
 //!
 //! - Every operation has a problem as its `default` response. With a response for each status, generators would create
 //!   a type for each.
-//! - Schemas of responses allow additional fields, because later releases add some. Schemas of requests do not, because
-//!   the node refuses them.
-//! - Headers about repeated requests are declared for all operations that send them.
-//! - The description of an operation ends with what it needs on a node with accounts.
+//! - Response schemas allow additional fields, because later releases add some. Request schemas do not, because the
+//!   node rejects unknown fields.
+//! - The response headers for idempotent retries are declared on all operations that send them.
+//! - Each operation's description ends with the permission that it requires when authentication is enabled.
 
 use std::collections::BTreeSet;
 
@@ -24,13 +24,14 @@ use utoipa::openapi::{
 /// The largest integer that every JSON reader can represent: 2⁵³ − 1.
 const INTEGER_MAX: isize = 9_007_199_254_740_991;
 
-/// The extension of an operation that lists its frames, under `requestBody` and `responses`.
+/// The OpenAPI extension that lists a streaming operation's frames, under `requestBody` and `responses`.
 pub(super) const STREAM: &str = "x-tidegate-stream";
 
-/// Name, type, description.
+/// The name, type and description of each header.
 type Headers = &'static [(&'static str, Kind, &'static str)];
 
-/// Headers of a successful response, by the parameter of the request that causes them.
+/// The response headers to document. An operation gets a list of headers if it has the request parameter that is paired
+/// with the list.
 const RESPONSE_HEADERS: &[(&str, Headers)] = &[
     (
         "Idempotency-Key",
@@ -62,13 +63,13 @@ enum Kind {
     Integer,
 }
 
-/// Completes the document.
+/// Adds what all operations have in common to `document`, such as the error response and the required permission.
 pub(super) fn apply(document: &mut OpenApi) {
     let problem = ResponseBuilder::new()
         .description("The request failed. The body is a problem (RFC 9457)")
         .header(
             "Retry-After",
-            header(Kind::Integer, "Seconds to wait before the request is repeated; sent with 429 and 503"),
+            header(Kind::Integer, "Seconds to wait before retrying the request; sent with 429 and 503"),
         )
         .content(PROBLEM_JSON, ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build())
         .build();
@@ -133,7 +134,7 @@ fn declare_headers(operation: &mut Operation) {
     let has = |name: &str| {
         operation.parameters.iter().flatten().any(|it| matches!(it, RefOr::T(parameter) if parameter.name == name))
     };
-    // The key of a receive only finds its lease.
+    // On a queue receive, the idempotency key only identifies the lease to return again.
     let is_receive = operation.tags.iter().flatten().any(|tag| tag == "queues");
     let caused = RESPONSE_HEADERS.iter().filter(|(name, _)| has(name) && !is_receive);
     let headers: Vec<_> = caused.flat_map(|(_, headers)| *headers).collect();
@@ -159,7 +160,8 @@ fn bound_headers(operation: &mut Operation) {
     }
 }
 
-/// All references below `field` of the operations (`requestBody` or `responses`), at any depth.
+/// Returns every schema reference (`$ref`) that is reachable from the operations' `field`, which is `requestBody` or
+/// `responses`.
 ///
 /// # Panics
 /// Never, because the document has only strings, numbers and lists.

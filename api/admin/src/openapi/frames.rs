@@ -1,4 +1,4 @@
-//! The frames of live streams in both documents: as components of OpenAPI, and as messages of AsyncAPI 3.
+//! Describes the frames of live streams, both as OpenAPI components and as AsyncAPI 3 messages.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use super::common::{STREAM, collect};
 const SOCKET: &str = "/v1/ws";
 const EVENTS: &str = "/v1/topics/{topic}/stream";
 
-/// Adds the schema of a frame with its field `op`, and returns the reference to it.
+/// Adds the schema of one stream frame (message) to `components`, and returns a `$ref` to it. `ops` lists the allowed
+/// values of the frame's type field, `op`.
 fn frame<T: ToSchema>(components: &mut Components, ops: &[&str]) -> Value {
     let mut schema = T::schema();
     let mut used = Vec::new();
@@ -22,7 +23,7 @@ fn frame<T: ToSchema>(components: &mut Components, ops: &[&str]) -> Value {
         let op = ObjectBuilder::new()
             .schema_type(Type::String)
             .enum_values(Some(ops.iter().copied()))
-            .description(Some("The kind of the frame."));
+            .description(Some("The frame type."));
         object.properties.insert("op".to_owned(), op.into());
         object.required.insert(0, "op".to_owned());
     }
@@ -34,7 +35,7 @@ fn frame<T: ToSchema>(components: &mut Components, ops: &[&str]) -> Value {
     json!({"$ref": format!("#/components/schemas/{}", T::name())})
 }
 
-/// Adds the frames to the components, and lists them in the operations that carry them.
+/// Adds the schemas of all stream frames (messages) to `document`, and lists them in the operations that use them.
 pub(super) fn add_to(document: &mut OpenApi) {
     let all = document.components.get_or_insert_default();
     let events = vec![
@@ -90,7 +91,7 @@ pub(super) fn add_to(document: &mut OpenApi) {
     }
 }
 
-/// The AsyncAPI document, made from the OpenAPI document. `send` and `receive` are what the node does.
+/// Derives the AsyncAPI document from the OpenAPI document. `send` and `receive` are from the node's point of view.
 pub(super) fn async_api(document: &OpenApi) -> Value {
     let document = json!(document);
     let name = |reference: &str| reference.rsplit('/').next().unwrap_or_default().to_owned();

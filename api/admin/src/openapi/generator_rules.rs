@@ -1,7 +1,7 @@
-//! Rules that make the document suitable for client generators. General rules are in `openapi/redocly.yaml`.
+//! Tests that the OpenAPI document is suitable for client generators. General rules are in `openapi/redocly.yaml`.
 //!
-//! Each rule is a function from a document to complaints. Tests first apply it to a wrong document, which shows that it
-//! can fail.
+//! Each rule is a function that returns a document's violations. Each test first applies its rule to an invalid
+//! document, to prove that the rule can fail.
 
 use serde_json::{Map, Value, json};
 use tidegate_types::json_pointer;
@@ -12,13 +12,13 @@ use super::{document, document_json};
 /// The largest integer that every JSON reader can represent: 2⁵³ − 1.
 const INTEGER_MAX: u64 = (1 << 53) - 1;
 
-/// Names of common types in the languages of generated clients.
+/// Names that no schema may have, because they would clash with common types in the languages of generated clients.
 const RESERVED_NAMES: [&str; 12] = [
     "Record", "Error", "Object", "Request", "Response", "Function", "Map", "Set", "Date", "Promise", "Client",
     "Options",
 ];
 
-/// Bodies of merge patches (RFC 7396). Only there does `null` have a meaning.
+/// The schemas of JSON merge patches (RFC 7396), which are the only schemas that may allow `null`.
 const PATCHES: [&str; 2] = ["/components/schemas/AlterClusterConfig/", "/components/schemas/AlterTopic/"];
 
 fn object<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = (&'v String, &'v Value)> {
@@ -55,8 +55,8 @@ fn operations(document: &Value) -> Vec<(String, &Value)> {
         .collect()
 }
 
-/// Every body is a named component, because generators name classes after them. An operation has one media type for
-/// requests and one for responses.
+/// Reports operations that have several request or response media types, or a body that is not a named component.
+/// Client generators need the name for the body's class.
 fn body_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (name, operation) in operations(document) {
@@ -74,7 +74,7 @@ fn body_complaints(document: &Value) -> Vec<String> {
         if operation.pointer("/responses/default/$ref").and_then(Value::as_str)
             != Some("#/components/responses/Problem")
         {
-            complaints.push(format!("{name} doesn't say that it may answer a problem"));
+            complaints.push(format!("{name} doesn't say that it may return a problem"));
         }
         let declared = object(operation, "/responses").filter(|(status, _)| status.starts_with(['4', '5']));
         complaints.extend(declared.map(|(status, _)| format!("{name} declares {status} beside `default`")));
@@ -82,7 +82,7 @@ fn body_complaints(document: &Value) -> Vec<String> {
     complaints
 }
 
-/// Schemas contain no unions, tuples or objects without a name, because each generator invents other names for them.
+/// Reports unions, tuples and unnamed objects in schemas, because each client generator would name them differently.
 fn inline_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (at, fields) in objects(document) {
@@ -105,8 +105,8 @@ fn inline_complaints(document: &Value) -> Vec<String> {
     complaints
 }
 
-/// Generators disagree about `byte` and `contentEncoding`: some encode the text again, some send `null`. With a named
-/// enum for a parameter, Go clients do not compile.
+/// Reports schemas that client generators mishandle. With `byte` or `contentEncoding`, some clients encode the text
+/// twice or send `null`. With a named enum as a parameter, Go clients do not compile.
 fn ambiguity_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (at, fields) in objects(document) {
@@ -120,7 +120,7 @@ fn ambiguity_complaints(document: &Value) -> Vec<String> {
     complaints
 }
 
-/// Every integer has a maximum that a double can represent.
+/// Reports integer schemas that lack a maximum which a double can represent exactly.
 fn integer_complaints(document: &Value) -> Vec<String> {
     let is_integer = |fields: &Map<String, Value>| fields.get("type") == Some(&json!("integer"));
     let is_bounded = |fields: &Map<String, Value>| {
@@ -157,7 +157,7 @@ fn schemas_are_plain() {
     assert_eq!(inline_complaints(&current()), [""; 0]);
 }
 
-/// JavaScript can represent every integer.
+/// Every integer in the API has a maximum that JavaScript can represent exactly.
 #[test]
 fn integers_are_bounded() {
     let bad = json!({"A": {"properties": {"a": {"type": "integer", "format": "int64"}, "b": {"type": "integer", "maximum": 1_u64 << 53},
@@ -177,18 +177,18 @@ fn schemas_are_unambiguous() {
     assert_eq!(ambiguity_complaints(&current()), [""; 0]);
 }
 
-/// The generator for Go (oapi-codegen 2) calls the answer of an operation `<Operation>Response`, so no schema has such
-/// a name.
+/// The Go generator (oapi-codegen 2) names an operation's response type `<Operation>Response`, so no schema may have
+/// such a name.
 #[test]
 fn schemas_are_not_named_as_answers() {
     let current = current();
     let paths = current["paths"].as_object().unwrap().values().flat_map(|item| item.as_object().unwrap().values());
-    let answers: Vec<_> = paths
+    let responses: Vec<_> = paths
         .filter_map(|operation| Some(format!("{}response", operation["operationId"].as_str()?.to_lowercase())))
         .collect();
-    assert!(answers.len() > 20, "{answers:?}");
+    assert!(responses.len() > 20, "{responses:?}");
     for (name, _) in object(&current, "/components/schemas") {
-        assert!(!answers.contains(&name.to_lowercase()), "{name}");
+        assert!(!responses.contains(&name.to_lowercase()), "{name}");
     }
 }
 

@@ -15,7 +15,7 @@ use utoipa_axum::router::OpenApiRouter;
 #[openapi(
     info(
         title = "Tidegate",
-        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster answers any request. Two request headers apply to all operations. `Metadata-Version` repeats that header of an earlier response, and makes the node wait until it has this version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation needs the right that its description names after `Access`.",
+        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` field says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster can handle any request. Two request headers apply to all operations. Copy `Metadata-Version` from an earlier response to make the node wait until it has that version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation requires the permission that its description lists after `Access`.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     tags(
@@ -23,9 +23,9 @@ use utoipa_axum::router::OpenApiRouter;
         (name = "topics", description = "Create, change, list and delete topics"),
         (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
         (name = "queues", description = "Queues: each record goes to one of many workers, with retries, delays and dead letters"),
-        (name = "transactions", description = "Commit records of several topics and the offsets of a group together"),
+        (name = "transactions", description = "Atomically commit records in several topics and a group's offsets"),
         (name = "live", description = "Follow topics as they are written: server-sent events, NDJSON and WebSocket"),
-        (name = "producers", description = "Producer ids and epochs: a producer can repeat requests without writing records twice"),
+        (name = "producers", description = "Producer ids and epochs: a producer can retry requests without creating duplicates"),
         (name = "cluster", description = "Nodes, the metadata quorum, leaders and replicas of partitions, configs and limits"),
         (name = "security", description = "Users, API keys, tokens, ACLs and quotas"),
         (name = "stats", description = "Sizes, rates and lag, now and in the last hour"),
@@ -36,7 +36,6 @@ use utoipa_axum::router::OpenApiRouter;
 )]
 struct Base;
 
-/// The document.
 fn document() -> utoipa::openapi::OpenApi {
     let mut document = OpenApiRouter::with_openapi(Base::openapi())
         .merge(tidegate_api::routes::router())
@@ -70,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    /// The committed documents are the generated ones. `UPDATE=1` writes them.
+    /// The committed documents match the generated ones. `UPDATE=1` regenerates them.
     #[test]
     fn the_committed_documents_are_current() {
         for (name, generated) in [("openapi.json", document_json()), ("asyncapi.json", async_api_json())] {

@@ -1,5 +1,5 @@
-//! Handlers, each with its entry in the OpenAPI document. Each folder has one `router()`, which merges the routers of
-//! its files.
+//! The handlers of the administration routes, each with its entry in the OpenAPI document. Each folder has one
+//! `router()`, which merges the routers of its files.
 //!
 //! | module | subject |
 //! |---|---|
@@ -23,7 +23,7 @@ mod transactions;
 use tidegate_api::state::ApiState;
 use utoipa_axum::router::OpenApiRouter;
 
-/// The documented routes of this crate.
+/// Returns this crate's routes that appear in the OpenAPI document.
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .merge(node::router())

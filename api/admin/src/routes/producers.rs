@@ -1,4 +1,4 @@
-//! Ids and epochs of producers. With them, a producer can repeat requests without writing records twice.
+//! Routes that assign producer ids and epochs, with which a producer can retry requests without creating duplicates.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -23,10 +23,10 @@ struct Producer {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     name: Option<String>,
-    /// The producer id, which stored batches contain.
+    /// The producer id, which goes in the header of each record batch.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     producer_id: i64,
-    /// The epoch for the producer's requests: 0 without a name, at least 32768 with a name.
+    /// The epoch to send with the producer's requests: 0 for an unnamed producer, at least 32768 for a named one.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     epoch: i64,
 }
@@ -48,11 +48,11 @@ async fn init_producer(state: ApiState) -> Result<Response, ApiError> {
         .into_response())
 }
 
-/// Begin a producer's next epoch
+/// Start a producer's next epoch
 ///
-/// Assigns an id to the name, if it has none, and begins a new epoch. Requests with an earlier epoch are then refused
-/// (`producer-fenced`). Assigned epochs begin at 32768, above all epochs that clients choose themselves. Sequences
-/// begin at 0 again. Each call begins another epoch.
+/// Assigns a producer id to the name, if it has none, and starts a new epoch. Requests with an earlier epoch are then
+/// rejected with `producer-fenced`. Assigned epochs start at 32768, above all epochs that clients can choose
+/// themselves. Sequence numbers restart at 0. Every request, including a retry, starts another epoch.
 #[utoipa::path(
     put, path = "/v1/producers/{name}", operation_id = "bindProducer", tag = "producers", params(ProducerPath),
     responses((status = 200, description = "The producer's id and new epoch", body = Producer))
@@ -65,9 +65,9 @@ async fn bind_producer(state: ApiState, path: ProducerPath) -> Result<Response, 
 
 /// Unbind a producer's name
 ///
-/// Removes the id that `bindProducer` assigned to the name. Clients can then choose the name's epochs themselves again,
-/// and the partitions treat the name as the producer that it was before. If the name is bound again, it gets another id
-/// and a later epoch.
+/// Undoes `bindProducer` by removing the producer id that the cluster assigned to the name. Clients that use the name
+/// can then choose their own epochs again, and partitions treat them as the producer that used the name before
+/// `bindProducer`. A later `bindProducer` assigns a new id and a higher epoch.
 #[utoipa::path(
     delete, path = "/v1/producers/{name}", operation_id = "unbindProducer", tag = "producers", params(ProducerPath),
     responses((status = 204, description = "The name has no assigned id"))

@@ -1,4 +1,4 @@
-//! Listing and describing transactions.
+//! Routes that list and describe transactions.
 
 use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
@@ -16,7 +16,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list_transactions)).routes(routes!(get_transaction))
 }
 
-/// A transaction. One that has ended has no partitions and no groups.
+/// A transaction. A completed transaction lists no partitions and no groups.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "transaction_id": "10c7f3a95e21b04d0007019aa4f05c3a", "state": "open", "begun_at": 1_763_709_600_000_i64,
@@ -24,39 +24,39 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     "partitions": [{"topic": "invoices", "partition": 1, "first_offset": 7}], "groups": ["billing"]
 }))]
 struct TransactionDetail {
-    /// Its id.
+    /// The transaction's id.
     transaction_id: String,
     /// `open`, `committed` or `aborted`; `committing` or `aborting` until all partitions know the decision.
     #[schema(value_type = String)]
     state: TransactionState,
-    /// Why it is aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or
+    /// Why the transaction was aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or
     /// `coordinator_changed`.
     #[schema(nullable = false, value_type = Option<String>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<AbortReason>,
-    /// The name under which it runs.
+    /// The transactional id under which the transaction runs.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     transactional_id: Option<String>,
-    /// The user that has begun it. Absent on a node without accounts.
+    /// The user that started the transaction. Absent if authentication is disabled.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     caller: Option<String>,
-    /// The time of its begin, in ms since 1970-01-01 UTC.
+    /// When the transaction started, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     begun_at: i64,
-    /// Its deadline while it is open, in ms since 1970-01-01 UTC.
+    /// When the transaction times out, in ms since 1970-01-01 UTC. Present while it is open.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<i64>,
-    /// The time since its begin, in ms.
+    /// The time since the transaction started, in ms.
     #[schema(value_type = u64, maximum = 9_007_199_254_740_991_i64)]
     age_ms: u128,
-    /// The number of its written steps.
+    /// The number of steps (requests within the transaction) that have been written.
     steps: u32,
-    /// The partitions that it writes, as far as the caller may describe their topics.
+    /// The partitions that the transaction writes to. Topics that the caller may not describe are omitted.
     partitions: Vec<TransactionPartition>,
-    /// The groups whose offsets it commits, as far as the caller may describe them.
+    /// The groups whose offsets the transaction commits. Groups that the caller may not describe are omitted.
     groups: Vec<String>,
 }
 
@@ -68,7 +68,8 @@ struct TransactionPartition {
     topic: String,
     /// The partition.
     partition: u32,
-    /// The offset of the transaction's first record, where readers wait. Absent until that is written.
+    /// The offset of the transaction's first record, at which readers of committed records wait. Absent until that
+    /// record is written.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     first_offset: Option<u64>,
@@ -106,7 +107,7 @@ struct ListTransactionsQuery {
     /// Maximum number of transactions in the page.
     #[param(nullable = false, minimum = 1, maximum = 1000, default = 100)]
     limit: Option<u32>,
-    /// The `next_page_token` of the page before.
+    /// The `next_page_token` of the previous page.
     #[param(nullable = false)]
     page_token: Option<String>,
 }
@@ -125,8 +126,8 @@ struct TransactionPage {
 
 /// List transactions
 ///
-/// Returns the transactions that have not ended. With `describe` on the cluster, the caller gets all. Otherwise it gets
-/// its own, and a token with a scope gets none.
+/// Returns the transactions that have not completed. A caller with `describe` on the cluster sees all of them. Other
+/// callers see only their own, or none if their token has a scope.
 #[utoipa::path(
     get, path = "/v1/transactions", operation_id = "listTransactions", tag = "transactions",
     params(ListTransactionsQuery),
@@ -152,8 +153,9 @@ async fn list_transactions(
 
 /// Describe a transaction
 ///
-/// The transaction of another user needs `describe` on the cluster. An outcome is known for ten minutes, except for an
-/// `executeTransaction` without a key. Later the answer is 404 `transaction-not-found`.
+/// Describing another user's transaction requires `describe` on the cluster. The outcome is kept for ten minutes,
+/// except for an `executeTransaction` without an idempotency key. After that, the response is 404
+/// `transaction-not-found`.
 #[utoipa::path(
     get, path = "/v1/transactions/{transaction_id}", operation_id = "getTransaction", tag = "transactions",
     params(TransactionPath), responses((status = 200, description = "The transaction", body = TransactionDetail))

@@ -1,4 +1,4 @@
-//! The HTTP server of a test, and its responses.
+//! Starts an HTTP server for a test and parses its responses.
 
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) async fn start(config: ApiConfig) -> Self {
-        // The bound socket keeps the port from other tests after the node has stopped.
+        // The bound socket stops other tests from taking the port after the node has stopped.
         let bound = TcpSocket::new_v4().unwrap();
         bound.set_reuseaddr(true).and_then(|()| bound.bind(([127, 0, 0, 1], 0).into())).unwrap();
         let address = bound.local_addr().unwrap();

@@ -1,4 +1,5 @@
-//! A frame that passes the validation is decoded in little memory, and to the same end: `make fuzz`.
+//! Fuzzes Kafka request decoding (`make fuzz`). A frame that passes validation must decode in bounded memory, and the
+//! decoder must stop at the same byte as the validator.
 #![no_main]
 #![allow(dead_code, reason = "the node uses more of the included files")]
 

@@ -1,4 +1,5 @@
-//! Passes a request to its handler. The connection itself takes produces, fetches and logins, which have a state.
+//! Routes each Kafka request to its handler. The connection handles produce, fetch and SASL requests itself, because
+//! they have per-connection state.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

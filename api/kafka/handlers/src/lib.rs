@@ -1,5 +1,5 @@
-//! One function for each request of Kafka's protocol, apart from Produce, Fetch and the login. Rules and rights are
-//! those of the gateway.
+//! One handler for each request of Kafka's protocol, except `Produce`, `Fetch` and SASL. The gateway enforces the
+//! validation rules and permissions.
 //!
 //! `make run` compiles this crate without optimisation (docs/decisions/build-profiles.md).
 

@@ -1,11 +1,11 @@
-//! A caller's rights on a resource, as Kafka's bit field.
+//! Encodes a caller's permissions on a resource as Kafka's bit field of authorized operations.
 
 use tidegate_cluster::Gateway;
 use tidegate_model::security::{Operation, Resource, ResourceType};
 
-/// The operations that the caller may do. Each has the bit of its code in Kafka. For the cluster, `name` is ignored.
+/// The operations that the caller may perform, as one bit per Kafka operation code. For the cluster, `name` is ignored.
 ///
-/// An operation that only Kafka has for this type of resource is listed if the caller has the right `all`.
+/// An operation that exists only in Kafka for this resource type is listed if the caller has the `all` permission.
 pub(crate) fn authorized_operations(gateway: &Gateway, resource_type: ResourceType, name: &str) -> i32 {
     use Operation::{All, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write};
 

@@ -1,4 +1,4 @@
-//! The names in requests about groups, and the errors of these requests.
+//! Validates the names in Kafka's group requests, and represents the errors of these requests.
 
 use std::fmt::Display;
 
@@ -31,7 +31,7 @@ impl From<Error> for Refusal {
     }
 }
 
-/// Checks the name of a group. Kafka's error for a bad one depends on the request.
+/// Validates a group id. The caller supplies the error, because Kafka uses a different one for each request.
 pub(super) fn group_id(name: &str, otherwise: ResponseError) -> Result<GroupId, Refusal> {
     GroupId::new(name).map_err(|error| Refusal::new(otherwise, &format!("the group id is invalid: {error}")))
 }

@@ -1,4 +1,4 @@
-//! Why a connection ends.
+//! The reasons for closing a Kafka connection.
 
 use std::io;
 
@@ -8,9 +8,9 @@ use crate::wire::WireError;
 
 #[derive(Debug)]
 pub(super) enum Closed {
-    /// The client has left or is idle, or the node stops.
+    /// The client disconnected or is idle, or the node is stopping.
     Quietly,
-    /// The log gets this reason.
+    /// An error, whose reason is logged.
     Because(String),
 }
 

@@ -1,4 +1,5 @@
-//! Reads frames, and counts them as [`Incoming`] describes. While a frame waits for memory, its socket is not read.
+//! Reads request frames from a socket, and accounts for their memory as [`Incoming`] describes. The socket is not read
+//! while a frame waits for memory.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -14,44 +15,45 @@ use tokio::time::{Instant, timeout_at};
 use super::closed::Closed;
 use crate::config::KafkaConfig;
 
-/// How long a request waits for each kind of memory. Java's producers give up on a record after two minutes.
+/// How long a request waits for room under each memory limit. It matches the two minutes after which Java's producers
+/// give up on a record.
 pub(super) const MEMORY_TIMEOUT: Duration = Duration::from_mins(2);
 
 const LENGTH_BYTES: usize = 4;
-/// The bytes that are read before their frame is known. A frame up to this size counts only with its decoded request,
-/// so that a heartbeat does not wait behind large produces.
+/// Size of the read-ahead buffer. A frame up to this size is read without reserving memory first, so that a consumer's
+/// heartbeat does not wait behind large produce requests. Its memory is counted later, with the decoded request.
 const INBOX_BYTES: usize = 8 << 10;
 /// Kafka's default of `socket.request.max.bytes`.
 const FRAME_BYTES_MAX: usize = 100 << 20;
-/// The largest frame of a client that has not logged in.
+/// The maximum request size for a client that has not authenticated yet.
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
-/// The most bytes of one read.
+/// Maximum size of one socket read.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// A buffer has room for so many bytes for each one that has arrived, up to [`FIRST_BUFFER_BYTES`]. Then it doubles.
-/// Its pages take no memory before they are written.
+/// A frame's buffer starts at this multiple of the bytes received so far, at most [`FIRST_BUFFER_BYTES`], and then
+/// grows by doubling. Over-allocating is cheap, because pages use no memory until they are written.
 const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
 /// The lowest rate at which a client may send a frame.
 const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
-/// How far it may fall behind that rate.
+/// How far a client may fall behind `BYTES_PER_SECOND_MIN`.
 const LAG_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Frame {
     pub(super) bytes: Bytes,
     pub(super) memory: Permits,
-    /// The bytes that `memory` does not count.
+    /// The frame's bytes that are not covered by the `memory` reservation yet.
     pub(super) uncounted: usize,
 }
 
-/// A frame whose length has arrived.
+/// A partly received frame whose length is known.
 struct Partial {
     length: usize,
     bytes: Vec<u8>,
-    /// A small frame has none.
+    /// The frame's memory reservation; `None` for a small frame.
     memory: Option<Incoming>,
-    /// When the last attempt to read found no memory.
+    /// When the last read attempt was blocked by the memory limit.
     blocked_since: Option<Instant>,
-    /// When the client has fallen too far behind the lowest rate.
+    /// The time at which the client will be `LAG_MAX` behind the minimum sending rate, `BYTES_PER_SECOND_MIN`.
     deadline: Instant,
 }
 
@@ -66,7 +68,7 @@ impl<'c> Frames<'c> {
         Self { config, inbox: BytesMut::with_capacity(INBOX_BYTES), partial: None }
     }
 
-    /// Returns the next frame without its length. A call that is dropped loses no bytes.
+    /// Returns the next frame without its length prefix. Cancel-safe: dropping the future loses no bytes.
     pub(super) async fn next(&mut self, stream: &mut Stream, caller: Option<&Gateway>) -> Result<Frame, Closed> {
         loop {
             if let Some(complete) = self.partial.take_if(|it| it.bytes.len() == it.length) {
@@ -81,7 +83,7 @@ impl<'c> Frames<'c> {
         }
     }
 
-    /// Waits until the client has left. That is not noticed behind a full inbox.
+    /// Waits until the client disconnects. A disconnect is not detected while the read-ahead buffer is full.
     pub(super) async fn until_closed(&mut self, stream: &mut Stream) -> Closed {
         while self.inbox.len() < INBOX_BYTES {
             if let Err(closed) = self.read_ahead(stream).await {
@@ -120,11 +122,11 @@ impl<'c> Frames<'c> {
 }
 
 fn too_slow() -> Closed {
-    Closed::because("a frame arrives too slowly")
+    Closed::because("a request frame arrives too slowly")
 }
 
 impl Partial {
-    /// Takes the next step: it reads some bytes, or waits for memory.
+    /// Reads more of the frame, or waits for memory.
     async fn fill(&mut self, inbox: &mut BytesMut, stream: &mut Stream) -> Result<(), Closed> {
         let missing = self.length - self.bytes.len();
         if let (Some(blocked_since), Some(memory)) = (self.blocked_since, &mut self.memory) {
@@ -156,7 +158,8 @@ impl Partial {
         Ok(())
     }
 
-    /// Reads up to `most` bytes. They count only during an attempt to read, and afterwards as far as they have arrived.
+    /// Reads up to `most` bytes. The full amount is reserved only during the read; afterwards only the received bytes
+    /// stay reserved.
     async fn read(&mut self, stream: &mut Stream, most: usize) -> Result<(), Closed> {
         let expiry = self.memory.as_ref().and_then(Incoming::expires_at);
         let deadline = expiry.unwrap_or(self.deadline);
@@ -173,7 +176,7 @@ impl Partial {
         Ok(())
     }
 
-    /// Lets `read` append up to `most` bytes, if there is memory for them.
+    /// Calls `read` to append up to `most` bytes to the frame, if the memory limit has room for them.
     fn append(&mut self, most: usize, read: impl FnOnce(&mut Vec<u8>)) {
         let Some(memory) = &mut self.memory else { return read(&mut self.bytes) };
         let before = self.bytes.len();
@@ -189,7 +192,7 @@ impl Partial {
             return Err(Closed::Quietly);
         }
 
-        // The node itself may have been late, so the time that is earned counts from now.
+        // Extend an overdue deadline from now, because the delay may have been the node's fault.
         let earned = Duration::from_secs(read as u64) / BYTES_PER_SECOND_MIN;
         let now = Instant::now();
         self.deadline = (self.deadline.max(now) + earned).min(now + LAG_MAX);

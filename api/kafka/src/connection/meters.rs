@@ -1,4 +1,4 @@
-//! The metrics of requests.
+//! Records the latency metrics of Kafka requests.
 
 use std::sync::OnceLock;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::wire::APIS;
 
-/// One histogram for each key, from its first request on.
+/// One histogram per API key, created on first use.
 pub(super) struct Meters(Vec<OnceLock<Histogram>>);
 
 impl Meters {

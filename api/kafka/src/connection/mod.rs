@@ -30,7 +30,7 @@ struct Server {
     refusals: RefusalLog,
 }
 
-/// Serves Kafka's protocol until `shutdown` completes, and the requests that have begun are answered.
+/// Serves Kafka's protocol until `shutdown` completes and the requests in progress have finished.
 pub async fn serve(listener: TcpListener, config: KafkaConfig, shutdown: impl Future<Output = ()>) {
     let limits = ListenerConfig {
         connections: config.connections.clone(),

@@ -1,7 +1,7 @@
-//! The requests of one connection. They take effect and are answered in their order.
+//! Reads one connection's requests, applies them in order, and responds in the same order.
 //!
-//! A produce is queued at its partitions, and the next request is read during the sync. Any other request waits for
-//! the produces before it, and runs alone.
+//! Produce requests are pipelined: once a produce is queued at its partitions, the next request is read during the disk
+//! sync. Any other request waits for the earlier produce requests, and runs alone.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -33,22 +33,23 @@ use crate::sasl::Login;
 use crate::versions;
 use crate::wire::{Body, Request, WireError};
 
-/// The time from the accept to the end of the login.
+/// How long a client has to log in after its connection is accepted.
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Java's clients close an idle connection themselves after nine minutes.
+/// How long a connection may be idle before it is closed. Java's clients close theirs earlier, after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
-/// The produces of one connection that wait for their acknowledgements.
+/// Maximum number of unacknowledged produce requests on one connection.
 const PIPELINED_MAX: usize = 64;
-/// A request up to this size, such as a heartbeat, does not queue behind a large one while there is room for it.
+/// A request up to this size, such as a heartbeat, may overtake large requests that are waiting for memory, as long as
+/// it fits under the limit.
 const SMALL_REQUEST_BYTES: usize = 16 << 10;
-/// A response up to this size needs no permit.
+/// A response up to this size is sent without reserving memory for it.
 const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 
 struct Response {
     header: ResponseHeader,
-    /// A produce with `acks=0` has none.
+    /// The response body; `None` for a produce with `acks=0`, which gets no response.
     body: Option<Result<Body, WireError>>,
-    /// A request before the login has none.
+    /// The request's memory and quota reservations; `None` for a request that arrives before the login.
     admitted: Option<Admitted>,
 }
 
@@ -58,7 +59,7 @@ impl Response {
     }
 }
 
-/// What a request holds until its response is sent.
+/// The memory and quota reservations that a request holds until its response is sent.
 struct Admitted {
     memory: Arc<Permits>,
     _in_flight: InFlight,
@@ -121,7 +122,7 @@ impl<'c> RequestLoop<'c> {
             }
         };
 
-        // The client may have closed only its own direction.
+        // The client may have half-closed the connection, and still be reading.
         let _ = self.finish_produces().await;
         Err(end)
     }
@@ -146,7 +147,10 @@ impl<'c> RequestLoop<'c> {
         let length = frame.bytes.len();
         let limit = self.config.limits.body_bytes;
         if length > limit {
-            return Err(Closed::Because(format!("a {:?} has {length} bytes, and the limit is {limit}", request.key)));
+            return Err(Closed::Because(format!(
+                "a {:?} request has {length} bytes, and the limit is {limit}",
+                request.key
+            )));
         }
 
         let version = request.version;
@@ -168,7 +172,7 @@ impl<'c> RequestLoop<'c> {
     async fn log_in(&mut self, request: &Request) -> Result<SaslAuthenticateResponse, Closed> {
         let error = match self.login.step(&request.decode::<SaslAuthenticateRequest>()?.auth_bytes).await {
             Ok(response) => return Ok(response),
-            // Clients give up after a refusal, but connect again after a close.
+            // Clients give up after an authentication error, but reconnect if the connection is closed.
             Err(error) if error.code().is_retryable() => return Err(error.into()),
             Err(error) => error,
         };
@@ -196,7 +200,7 @@ impl<'c> RequestLoop<'c> {
         self.produces.push_back(Box::pin(async move {
             let response = acknowledged.await.with_throttle_time_ms(millis(admitted.pause));
             meters.record(ApiKey::Produce, begun_at);
-            // The memory of the request stands for the response, which has an entry for each of its partitions.
+            // The request's memory permit also covers the response, which has one entry per requested partition.
             Response { header, body: is_answered.then(|| Body::of(&response, version)), admitted: Some(admitted) }
         }));
         Ok(())
@@ -213,7 +217,7 @@ impl<'c> RequestLoop<'c> {
         audit_missing_permission(&context, request);
 
         let caller = &context.gateway;
-        // Both may have ended during a wait.
+        // The node lease or the credential may have expired while the handler waited.
         caller.check_lease().await?;
         caller.check_credential()?;
 
@@ -245,7 +249,9 @@ impl<'c> RequestLoop<'c> {
         }
     }
 
-    /// Counts a large response. None waits while it takes memory, because that memory would not be counted.
+    /// Reserves memory for a large response. If the memory for responses is full, a `Fetch` waits, because its batches
+    /// are still in files. Any other read-only request drops its response, which no limit would count, then waits and
+    /// runs again. A request that has already taken effect does not wait: its response is charged to another limit.
     async fn count_response(
         &mut self,
         context: &Context,
@@ -261,7 +267,8 @@ impl<'c> RequestLoop<'c> {
 
         let is_fetch = request.key == ApiKey::Fetch;
         if !is_fetch && !is_query(request.key) {
-            // The request has had its effect. Its response now counts where the next ones of its kind are admitted.
+            // The request has already taken effect, so charge its response to the limit that admits further requests of
+            // the same kind.
             let kind = match request.key {
                 ApiKey::ShareFetch => LimitKind::Responses,
                 key if waits_for_members(key) => LimitKind::KafkaJoins,
@@ -298,11 +305,12 @@ impl<'c> RequestLoop<'c> {
         }
 
         let caller = &context.gateway;
-        // An error here closes the connection, so a stated refusal is left to the handler, which has an error code.
+        // An error here closes the connection, so explicitly refused operations are left to their handlers, which can
+        // return an error code.
         let rule = || ScopeRule::of(Protocol::Kafka, &format!("{:?}", request.key)).and(Some(ScopeRule::WithinScope));
         caller.require_scope_rule(rule)?;
 
-        // A large frame holds memory, so it must not wait without end.
+        // A large frame holds memory, so it must not wait indefinitely.
         let deadline = (frame.uncounted == 0).then(|| Instant::now() + MEMORY_TIMEOUT);
         let in_flight = self.wait_for_quota(caller, request.key, deadline).await?;
         let pause = caller.charge(Direction::In, frame.bytes.len() as u64);
@@ -312,7 +320,7 @@ impl<'c> RequestLoop<'c> {
         let bytes = frame.uncounted + request.decoded_bytes;
         let may_overtake = request.key != ApiKey::Produce && bytes <= SMALL_REQUEST_BYTES;
         if waits_for_members(request.key) {
-            // The requests of the other members need the limits that this one has so far.
+            // Release the permits held so far, because the other members' requests need the same limits.
             memory = vec![caller.limit(LimitKind::KafkaJoins).admit(frame.bytes.len() + request.decoded_bytes)?].into();
         } else if may_overtake && let Ok(permit) = limit.admit(bytes) {
             memory.push(permit);
@@ -322,7 +330,7 @@ impl<'c> RequestLoop<'c> {
         Ok((context, Admitted { memory: Arc::new(memory), _in_flight: in_flight, pause }))
     }
 
-    /// Not all clients obey `throttle_time_ms`, so the request itself waits.
+    /// Delays a request until the caller's quota admits it, because not all clients obey `throttle_time_ms`.
     async fn wait_for_quota(
         &mut self,
         caller: &Gateway,
@@ -355,7 +363,8 @@ impl<'c> RequestLoop<'c> {
         }
     }
 
-    /// Before the login, the context has the node's gateway, and serves only the audit.
+    /// Builds the context that is passed to a request's handler. Before the login there is no caller, so the context
+    /// acts as the node and is used only for auditing.
     fn context(&self, request: &Request) -> Context {
         Context {
             gateway: self.login.caller().unwrap_or(&self.config.gateway).clone(),
@@ -366,7 +375,7 @@ impl<'c> RequestLoop<'c> {
         }
     }
 
-    /// Earlier produces are answered during `work`, which may wait for their memory.
+    /// Runs `work` while sending the responses to earlier produce requests, because `work` may need their memory.
     async fn while_responding<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Closed> {
         let mut work = pin!(maybe_done(work));
         loop {
@@ -376,7 +385,7 @@ impl<'c> RequestLoop<'c> {
                 Some(response) = self.produces.next() => response,
             };
 
-            // The work may hold a core, so it must not stand still while a client is slow to read.
+            // Keep polling `work` while a slow client reads, because `work` may hold a CPU permit.
             let mut responding = pin!(self.respond(response));
             tokio::select! {
                 biased;
@@ -393,7 +402,7 @@ impl<'c> RequestLoop<'c> {
         Ok(())
     }
 
-    /// Sends a response, together with those of the produces that the same sync has acknowledged.
+    /// Sends a response, together with the responses to other produce requests that the same disk sync completed.
     async fn respond(&mut self, first: Response) -> Result<(), Closed> {
         let mut next = Some(first);
         while let Some(Response { header, body, admitted: _until_sent }) = next {
@@ -410,12 +419,12 @@ impl<'c> RequestLoop<'c> {
     }
 }
 
-/// Whether the response waits for the requests of a group's other members.
+/// Whether this is `JoinGroup` or `SyncGroup`, whose response waits for the group's other members.
 fn waits_for_members(key: ApiKey) -> bool {
     matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
-/// Whether a transaction or a member of a group would run out of time while the request waits for a quota.
+/// Whether throttling this request could make a transaction or a group member time out.
 fn is_awaited_by_others(key: ApiKey) -> bool {
     use ApiKey::*;
     matches!(

@@ -1,4 +1,5 @@
-//! Writes responses. Large ranges of files go out by `sendfile`, and all else in few writes.
+//! Writes responses to the socket. Large file ranges are sent with `sendfile`, and the rest is buffered into few
+//! writes.
 
 use std::future::poll_fn;
 use std::io;
@@ -16,13 +17,15 @@ use tokio::time::{Instant, sleep, timeout};
 use super::closed::Closed;
 use crate::wire::{Body, Part};
 
-/// A smaller range is copied, because a packet of its own would cost more.
+/// The smallest file range that is sent with `sendfile`. A smaller range is copied into the output buffer, which is
+/// cheaper than sending a separate packet.
 const SENDFILE_BYTES_MIN: u64 = 32 << 10;
-/// Bytes are gathered up to this size.
+/// Output is buffered up to this size.
 const WRITE_BYTES: usize = 128 << 10;
-/// The time in which a client has to take each part.
+/// How long a client has to read each part of a response.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// The interval at which a response that waits for its client counts its files again.
+/// How often a response that is waiting for a slow client updates how many of its segment files count against the
+/// open-file limit.
 const FILE_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
@@ -42,13 +45,14 @@ impl Sender {
         Self { files, gathered: Vec::new() }
     }
 
-    /// The most memory that a body takes until it is sent. Files are copied in pieces, if at all.
+    /// The maximum memory that a response body occupies until it is sent. File ranges add little, because they are
+    /// never loaded as a whole.
     pub(super) fn memory_for(body: &Body) -> usize {
         let in_files = body.file_bytes();
         usize::try_from(body.len() - in_files + in_files.min(2 * WRITE_BYTES as u64)).unwrap_or(usize::MAX)
     }
 
-    /// Adds a response. Its end may stay here until [`Sender::flush`].
+    /// Writes a response. Its last bytes may stay buffered until [`Sender::flush`].
     pub(super) async fn send(
         &mut self,
         stream: &mut Stream,
@@ -82,7 +86,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Returns the bytes that it has copied from a file.
+    /// Sends one part of a response body, either bytes or a file range. Returns the number of bytes copied from a file.
     async fn send_part(&mut self, stream: &mut Stream, part: Part) -> Result<u64, Closed> {
         match part {
             Part::Bytes(bytes) => self.gather(stream, &bytes).await.map(|()| 0),
@@ -137,8 +141,8 @@ impl Sender {
     }
 }
 
-/// A fetch does not count active segments, because their logs keep them open. This counts those that were rolled or
-/// deleted since.
+/// Counts against the open-file limit the segments that only this response keeps open, because they were rolled or
+/// deleted since the fetch. Active segments are not counted, because their logs keep them open anyway.
 fn count_released_files(unsent: &[Part], permit: &mut Permit) -> Result<(), Closed> {
     let files = FileRange::released_files(unsent.iter().filter_map(|part| match part {
         Part::File(range) => Some(range),

@@ -1,4 +1,4 @@
-//! `Fetch` and its sessions. A connection has at most one session, which ends with it.
+//! Handles `Fetch` and fetch sessions. A connection has at most one session, which ends when the connection closes.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -18,20 +18,21 @@ use crate::wire::Body;
 
 /// From this version on, requests name topics by their ids.
 const TOPIC_ID_VERSION: i16 = 13;
-/// The epochs of requests that name all their partitions.
+/// The session epoch of a full fetch request that uses no fetch session.
 const WITHOUT_SESSION: i32 = -1;
 const NEW_SESSION: i32 = 0;
 
-/// A response uses at most this much of a quota. The next fetch waits as long, and clients give up after 30 s.
+/// Caps a fetch response at the bytes that the caller's quota allows in this time. A larger response would throttle the
+/// next fetch for longer, and clients give up after 30 s.
 const QUOTA_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The number of sessions that this process has begun.
+/// The number of fetch sessions that this process has created.
 static SESSIONS: AtomicU32 = AtomicU32::new(0);
 
 /// What a connection keeps between its fetches.
 #[derive(Debug, Default)]
 pub(crate) struct FetchState {
-    /// Also without a session, because the next request usually names the same partitions.
+    /// The partitions being fetched. Kept even without a session, because the next request usually lists the same ones.
     partitions: ReadSet,
     session: Option<Session>,
 }
@@ -62,11 +63,11 @@ pub(crate) async fn fetch(context: &Context, state: &mut FetchState, request: Fe
         max_wait: duration(request.max_wait_ms),
         max_offsets: None,
     };
-    let answers = state.partitions.read(&context.gateway, limits, isolation(request.isolation_level)).await;
-    writer.write(0, state.session.map_or(0, |session| session.id), &state.partitions, &answers)
+    let responses = state.partitions.read(&context.gateway, limits, isolation(request.isolation_level)).await;
+    writer.write(0, state.session.map_or(0, |session| session.id), &state.partitions, &responses)
 }
 
-/// The session after a request.
+/// Validates a request's fetch session id and epoch, and returns the connection's session for the next request.
 fn next_session(known: Option<Session>, request: &FetchRequest, has_topic_ids: bool) -> Result<Option<Session>, Kafka> {
     match (request.session_epoch, known.filter(|known| known.id == request.session_id)) {
         (WITHOUT_SESSION, _) => Ok(None),

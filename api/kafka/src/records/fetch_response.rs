@@ -7,14 +7,14 @@ use super::fields::{leader_code, storage_code};
 use crate::errors::count_for_partition;
 use crate::wire::Body;
 
-/// The first version with each of these.
+/// The first version of `Fetch` whose response has the log start offset.
 const LOG_START_VERSION: i16 = 5;
 const STORAGE_ERROR_VERSION: i16 = 6;
 const SESSION_VERSION: i16 = 7;
 const READ_REPLICA_VERSION: i16 = 11;
 const FLEXIBLE_VERSION: i16 = 12;
 
-/// The largest size of a partition's fields.
+/// The maximum encoded size of one partition's response fields, excluding its batches.
 const PARTITION_BYTES: usize = 42;
 
 pub(super) struct ResponseWriter {
@@ -27,9 +27,9 @@ impl ResponseWriter {
         Self { version, body: Body::default() }
     }
 
-    pub(super) fn write(mut self, error_code: i16, session_id: i32, set: &ReadSet, answers: &[ReadAnswer]) -> Body {
+    pub(super) fn write(mut self, error_code: i16, session_id: i32, set: &ReadSet, responses: &[ReadAnswer]) -> Body {
         let out = self.body.bytes();
-        out.reserve(128 + answers.len() * PARTITION_BYTES);
+        out.reserve(128 + responses.len() * PARTITION_BYTES);
         // The throttle time.
         out.put_i32(0);
         if self.version >= SESSION_VERSION {
@@ -37,13 +37,13 @@ impl ResponseWriter {
             out.put_i32(session_id);
         }
 
-        let topics = || answers.chunk_by(|one, next| one.topic == next.topic);
+        let topics = || responses.chunk_by(|one, next| one.topic == next.topic);
         self.length(topics().count() as u64);
-        for answers in topics() {
-            self.topic(set.topic(answers[0].topic));
-            self.length(answers.len() as u64);
-            for answer in answers {
-                self.partition(answer);
+        for responses in topics() {
+            self.topic(set.topic(responses[0].topic));
+            self.length(responses.len() as u64);
+            for response in responses {
+                self.partition(response);
             }
             self.no_tags();
         }
@@ -65,13 +65,13 @@ impl ResponseWriter {
         }
     }
 
-    fn partition(&mut self, answer: &ReadAnswer) {
-        let code = answer.result.as_ref().err().map_or(0, leader_code);
+    fn partition(&mut self, response: &ReadAnswer) {
+        let code = response.result.as_ref().err().map_or(0, leader_code);
         count_for_partition("Fetch", code);
 
-        let read = answer.result.as_ref().ok();
+        let read = response.result.as_ref().ok();
         let out = self.body.bytes();
-        out.put_u32(answer.partition.get());
+        out.put_u32(response.partition.get());
         out.put_i16(storage_code(code, self.version >= STORAGE_ERROR_VERSION));
         out.put_i64(read.map_or(-1, |read| read.ends.high_watermark.to_i64()));
         out.put_i64(read.map_or(-1, |read| read.ends.last_stable.to_i64()));
@@ -99,7 +99,7 @@ impl ResponseWriter {
         self.no_tags();
     }
 
-    /// The length of an array, or of batches.
+    /// Writes the length prefix of an array or of a partition's record batches.
     fn length(&mut self, length: u64) {
         let out = self.body.bytes();
         if self.version < FLEXIBLE_VERSION {

@@ -1,4 +1,4 @@
-//! Fields that several requests have.
+//! Converts fields that several Kafka requests have in common.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tidegate_types::{LeaderEpoch, PartitionIndex};
 
 use crate::errors::code;
 
-/// A negative index becomes one that no topic has.
+/// Converts a partition index. A negative index maps to an index that no topic has.
 pub fn partition(index: i32) -> PartitionIndex {
     PartitionIndex::new(index.cast_unsigned())
 }
@@ -42,7 +42,8 @@ pub fn leader_code(error: &LeaderError) -> i16 {
     }
 }
 
-/// Replaces the code for a failed disk unless the request's version `knows_it`.
+/// Replaces `KAFKA_STORAGE_ERROR` with `NOT_LEADER_OR_FOLLOWER` if the request's version is too old for it (`knows_it`
+/// is false).
 pub(crate) fn storage_code(code: i16, knows_it: bool) -> i16 {
     if code == Kafka::KafkaStorageError.code() && !knows_it { Kafka::NotLeaderOrFollower.code() } else { code }
 }

@@ -1,4 +1,4 @@
-//! Produce and Fetch.
+//! Handles `Produce` and `Fetch`, the requests that write and read partitions.
 
 mod fetch;
 mod fetch_response;

@@ -1,4 +1,4 @@
-//! `Produce`.
+//! Handles `Produce`, which appends record batches to partitions.
 
 use std::sync::Arc;
 
@@ -19,13 +19,15 @@ use crate::context::Context;
 use crate::errors::{code, count_for_partition, message};
 use crate::records::verification::RequestGuards;
 
-/// The first versions whose clients know the error of a disk, and zstd.
+/// The first `Produce` version that supports the error code `KAFKA_STORAGE_ERROR`.
 const STORAGE_ERROR_VERSION: i16 = 4;
 const ZSTD_VERSION: i16 = 7;
-/// Further errors of a response have only a code, so that it takes no more memory than its request.
+/// Maximum number of error messages in a response. Further errors have only a code, so that the response uses no more
+/// memory than its request.
 const MESSAGES_MAX: usize = 100;
 
-/// Returns when all batches are queued. The result waits for their acknowledgements.
+/// Handles a `Produce` request, and returns once all batches are queued for writing. The returned future waits for
+/// their acknowledgements.
 pub(crate) async fn produce(
     context: &Context,
     request: ProduceRequest,
@@ -44,13 +46,13 @@ pub(crate) async fn produce(
     for data in request.topic_data {
         let topic = context.gateway.writable_topic(&data.name).map_err(|error| append_code(&error));
         let topic = topic.and_then(|topic| acks.map(|_| topic));
-        let answer = |part: PartitionProduceData| {
-            let answer = PartitionProduceResponse::default().with_index(part.index).with_base_offset(-1);
+        let response = |part: PartitionProduceData| {
+            let response = PartitionProduceResponse::default().with_index(part.index).with_base_offset(-1);
             let batch = topic.clone().and_then(|topic| sent_batch(context, &guards, &data.name, topic, part));
-            answer.with_error_code(batch.map(|batch| sent.push(batch)).err().unwrap_or(0))
+            response.with_error_code(batch.map(|batch| sent.push(batch)).err().unwrap_or(0))
         };
-        let answers = data.partition_data.into_iter().map(answer).collect();
-        topics.push(TopicProduceResponse::default().with_name(data.name).with_partition_responses(answers));
+        let responses = data.partition_data.into_iter().map(response).collect();
+        topics.push(TopicProduceResponse::default().with_name(data.name).with_partition_responses(responses));
     }
 
     let queued =
@@ -63,18 +65,18 @@ pub(crate) async fn produce(
         let mut queued = queued.into_iter();
         let mut messages = 0;
         for topic in &mut topics {
-            for answer in &mut topic.partition_responses {
-                match if answer.error_code == 0 { queued.next() } else { None } {
-                    Some(Ok(batch)) => acknowledge(answer, batch).await,
-                    Some(Err(error)) => refuse(answer, &error),
+            for response in &mut topic.partition_responses {
+                match if response.error_code == 0 { queued.next() } else { None } {
+                    Some(Ok(batch)) => acknowledge(response, batch).await,
+                    Some(Err(error)) => refuse(response, &error),
                     None => {}
                 }
-                answer.error_code = storage_code(answer.error_code, version >= STORAGE_ERROR_VERSION);
-                count_for_partition("Produce", answer.error_code);
-                messages += usize::from(answer.error_message.is_some());
-                answer.error_message.take_if(|_| messages > MESSAGES_MAX);
+                response.error_code = storage_code(response.error_code, version >= STORAGE_ERROR_VERSION);
+                count_for_partition("Produce", response.error_code);
+                messages += usize::from(response.error_message.is_some());
+                response.error_message.take_if(|_| messages > MESSAGES_MAX);
 
-                if let Some((connection, error)) = unanswered.as_ref().zip(Kafka::try_from_code(answer.error_code)) {
+                if let Some((connection, error)) = unanswered.as_ref().zip(Kafka::try_from_code(response.error_code)) {
                     connection.close(&format!("a produce with acks=0 has failed: {error}"));
                 }
             }
@@ -97,35 +99,35 @@ fn sent_batch(
     Ok(SentBatch { topic, partition: partition(part.index), bytes, guard: guards.get(name, part.index)? })
 }
 
-async fn acknowledge(answer: &mut PartitionProduceResponse, batch: QueuedBatch) {
-    answer.log_start_offset = batch.log_start.to_i64();
+async fn acknowledge(response: &mut PartitionProduceResponse, batch: QueuedBatch) {
+    response.log_start_offset = batch.log_start.to_i64();
     match batch.wait().await {
-        // Clients take this code for a success without an offset.
+        // Clients treat this code as a success without an offset.
         Ok(receipt) if receipt.origin == DuplicateStatus::Forgotten => {
-            answer.error_code = Kafka::DuplicateSequenceNumber.code();
+            response.error_code = Kafka::DuplicateSequenceNumber.code();
         }
         Ok(receipt) => {
-            answer.base_offset = receipt.base_offset.to_i64();
-            answer.log_append_time_ms = receipt.append_time.map_or(-1, Timestamp::millis);
+            response.base_offset = receipt.base_offset.to_i64();
+            response.log_append_time_ms = receipt.append_time.map_or(-1, Timestamp::millis);
         }
-        Err(error) => refuse(answer, &error.into()),
+        Err(error) => refuse(response, &error.into()),
     }
 }
 
-fn refuse(answer: &mut PartitionProduceResponse, error: &ProduceError) {
-    answer.error_code = match error {
+fn refuse(response: &mut PartitionProduceResponse, error: &ProduceError) {
+    response.error_code = match error {
         ProduceError::Refused(error) => append_code(error),
         ProduceError::Batch { error, .. } => batch_error(error).code(),
         ProduceError::StoredRecords { errors, .. } => {
-            answer.record_errors = errors.listed.iter().map(record_error).collect();
+            response.record_errors = errors.listed.iter().map(record_error).collect();
             let is_timestamp = errors.listed.iter().any(|error| error.field == RecordField::Timestamp);
             if is_timestamp { Kafka::InvalidTimestamp.code() } else { Kafka::InvalidRecord.code() }
         }
         _ => Kafka::InvalidRecord.code(),
     };
-    // This text gives advice for HTTP.
+    // Omit this error's message, because its advice applies only to HTTP.
     if !matches!(error, ProduceError::Refused(Error::UnknownProducerId(_))) {
-        answer.error_message = message(error);
+        response.error_message = message(error);
     }
 }
 
@@ -138,13 +140,13 @@ fn record_error(error: &RecordError) -> BatchIndexAndErrorMessage {
 fn append_code(error: &Error) -> i16 {
     match error {
         Error::Invalid(_) => Kafka::InvalidTopicException.code(),
-        // The transaction's last marker is on its way. Not all clients repeat a produce after the code for that.
+        // The last transaction marker is still being written. Not all clients retry after Kafka's code for that case.
         Error::Transaction(_) => Kafka::NotEnoughReplicas.code(),
         other => code(other),
     }
 }
 
-/// Clients repeat a corrupt batch, and split one that is too large.
+/// Maps a batch error to Kafka's code. Clients retry a corrupt batch, and split a batch that is too large.
 fn batch_error(error: &BatchError) -> Kafka {
     match error {
         BatchError::Crc { .. } | BatchError::Length(_) => Kafka::CorruptMessage,

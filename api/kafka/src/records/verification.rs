@@ -1,4 +1,4 @@
-//! The passes for the transactional batches of a `Produce`.
+//! Transaction verification (KIP-890): obtains the verification guards for the transactional batches of a `Produce`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,14 @@ use tidegate_types::{ProducerEpoch, StoredBatch, TopicPartition};
 use crate::context::Context;
 use crate::{errors, names};
 
-/// The pass or the error code of each partition with a transactional batch.
+/// For each partition with a transactional batch, either its verification guard (proof that the partition is in the
+/// open transaction, KIP-890) or an error code.
 #[derive(Debug, Default)]
 pub(crate) struct RequestGuards(BTreeMap<TopicPartition, Result<VerificationGuard, i16>>);
 
 impl RequestGuards {
-    /// The passes are for the producer of the first batch. Batches of another one fail their validation.
+    /// Obtains the verification guards (KIP-890) for the producer of the request's first batch. Batches from any other
+    /// producer fail validation.
     pub(crate) async fn of(context: &Context, request: &ProduceRequest) -> Self {
         let Some(name) = &request.transactional_id else { return Self::default() };
         let mut producer = None;
@@ -39,7 +41,7 @@ impl RequestGuards {
         Self(partitions.into_iter().zip(guards).collect())
     }
 
-    /// `None` if the partition's batch is not transactional.
+    /// Returns a partition's verification guard or error code; `None` if its batch is not transactional.
     pub(crate) fn get(&self, topic: &str, index: i32) -> Result<Option<VerificationGuard>, i16> {
         if self.0.is_empty() {
             return Ok(None);
@@ -58,7 +60,7 @@ async fn take(
     let guards = context.gateway.verification_guards(&client, partitions).await.map_err(|error| match error {
         Error::Transaction(TransactionError::NotOpen) if context.version >= 11 => Kafka::TransactionAbortable.code(),
         Error::Transaction(TransactionError::NotOpen) => Kafka::InvalidTxnState.code(),
-        // All clients repeat a batch after this code, and know that it is not written.
+        // All clients retry a batch after this code, and know that it was not written.
         other if other.code().is_retryable() => Kafka::NotEnoughReplicas.code(),
         other => errors::code(&other),
     })?;

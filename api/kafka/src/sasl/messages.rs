@@ -1,11 +1,11 @@
-//! The client's messages of the mechanisms PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) and SCRAM (RFC 5802).
+//! Parses client messages of the SASL mechanisms PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) and SCRAM (RFC 5802).
 //! Each function returns `None` for a malformed message. Unknown extensions are ignored.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tidegate_listener::auth::Credential;
 
-/// A credential, and the user as which the client wants to act. An empty name means the credential's own.
+/// A credential and the authorization id, which is the user to act as. An empty id means the credential's own user.
 pub(super) struct SaslCredential<'m> {
     pub(super) acts_as: String,
     pub(super) credential: Credential<'m>,
@@ -14,7 +14,7 @@ pub(super) struct SaslCredential<'m> {
 pub(super) fn plain(message: &str) -> Option<SaslCredential<'_>> {
     let (acts_as, rest) = message.split_once('\0')?;
     let (user, password) = rest.split_once('\0')?;
-    // Some clients always repeat the user, whose name does not matter beside an API key.
+    // Some clients always send the user name as the authorization id, and with an API key that name is arbitrary.
     let acts_as = if acts_as == user { "" } else { acts_as };
     Some(SaslCredential { acts_as: acts_as.to_owned(), credential: Credential::Password { user, password } })
 }
@@ -38,17 +38,17 @@ fn unescape(name: &str) -> String {
     name.replace("=2C", ",").replace("=3D", "=")
 }
 
-/// An exchange of SCRAM after the client's first message.
+/// The state of a SCRAM exchange after the client's first message.
 pub(super) struct Scram {
     pub(super) user: String,
     pub(super) acts_as: String,
     header: String,
     nonce: String,
-    /// The messages so far, as the proof covers them.
+    /// The SCRAM messages exchanged so far, which the client's proof signs.
     signed: String,
 }
 
-/// The client's last message of SCRAM.
+/// The client's final SCRAM message.
 pub(super) struct ScramProof {
     pub(super) signed: String,
     pub(super) proof: [u8; 32],
@@ -63,7 +63,7 @@ impl Scram {
         Some(Self { user, acts_as, header: message.strip_suffix(bare)?.to_owned(), nonce, signed: bare.to_owned() })
     }
 
-    /// The node's first message.
+    /// Builds SCRAM's server-first message, with the nonce, the salt and the iteration count.
     pub(super) fn challenge(&mut self, salt: &[u8], iterations: u32) -> String {
         let challenge = format!("r={},s={},i={iterations}", self.nonce, STANDARD.encode(salt));
         self.signed = format!("{},{challenge}", self.signed);
@@ -76,7 +76,7 @@ impl Scram {
         let mut attributes = unproved.split(',');
         let header = STANDARD.decode(attributes.next()?.strip_prefix("c=")?).ok()?;
 
-        // librdkafka 2.0.2 puts its own nonce before the whole one. The proof covers the challenge in either case.
+        // librdkafka 2.0.2 prepends its own nonce to the combined nonce. The proof covers the challenge either way.
         let has_nonce = attributes.next()?.strip_prefix("r=")?.ends_with(&self.nonce);
         (has_nonce && header == self.header.as_bytes())
             .then(|| ScramProof { signed: format!("{},{unproved}", self.signed), proof })

@@ -1,4 +1,4 @@
-//! Who the client of a connection is. It can log in again with a new credential of the same user (KIP-368).
+//! Authenticates a Kafka connection. A client can re-authenticate with a new credential of the same user (KIP-368).
 
 mod messages;
 
@@ -16,12 +16,13 @@ use uuid::Uuid;
 use self::messages::Scram;
 use crate::config::KafkaConfig;
 
-/// A second login can come in a frame of any size, and the copies of its message count in no share.
+/// Maximum size of a SASL message. A separate limit is needed because a logged-in client may send large frames when it
+/// re-authenticates, and no per-user memory limit counts the copies of the message.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
-/// The connection keeps the first message of SCRAM until the last one.
+/// Maximum size of the first SCRAM message, which the connection keeps until the exchange ends.
 const SCRAM_FIRST_BYTES_MAX: usize = 4 << 10;
 
-/// The message that the client has to send next.
+/// The SASL message that the client has to send next.
 enum Expected {
     Plain,
     Bearer,
@@ -41,12 +42,12 @@ impl<'c> Login<'c> {
         Self { config, client, caller: (!config.requires_credentials).then(|| config.gateway.clone()), expected: None }
     }
 
-    /// The caller, once it is known. Its credential may have ended since.
+    /// The authenticated caller, if any. Its credential may have expired or been revoked since the login.
     pub(crate) fn caller(&self) -> Option<&Gateway> {
         self.caller.as_ref()
     }
 
-    /// Checks the credential for a request. A client that has not begun to log in is the subject of its certificate.
+    /// Checks the credential for a request. A client that has not started SASL is identified by its certificate.
     pub(crate) async fn check(&mut self) -> Result<(), Error> {
         if let Some(caller) = &self.caller {
             return caller.check_credential();
@@ -75,7 +76,7 @@ impl<'c> Login<'c> {
         response.with_error_code(code)
     }
 
-    /// Takes the next message of the mechanism. The connection must end after an error.
+    /// Processes the client's next SASL message. The connection must be closed after an error.
     pub(crate) async fn step(&mut self, message: &[u8]) -> Result<SaslAuthenticateResponse, Error> {
         let malformed = CredentialFault::Invalid;
         let is_kept = matches!(self.expected, Some(Expected::ScramFirst));
@@ -112,12 +113,15 @@ impl<'c> Login<'c> {
 
     fn finish(&mut self, caller: Gateway, acts_as: &str) -> Result<SaslAuthenticateResponse, Error> {
         if !acts_as.is_empty() && Principal::user(acts_as).as_ref() != Some(caller.caller()) {
-            return Err(AccessError::forbidden("the authorization id is not the user of the credential").into());
+            return Err(AccessError::forbidden(
+                "the SASL authorization id must be empty or the user of the credential",
+            )
+            .into());
         }
 
         caller.refuse_record_rules("use Kafka's protocol, which passes batches on unchanged")?;
 
-        // 0 means that the credential does not end.
+        // 0 means that the credential never expires.
         let lifetime = caller.time_left().map_or(0, |left| left.as_millis().max(1));
         match &self.caller {
             Some(known) => known.renew(&caller)?,

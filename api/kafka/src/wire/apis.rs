@@ -8,7 +8,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::layout::{BYTES, Field, I8, I16, I32, I64, TEXT, UUID, list, optional, row, rows};
 
-/// A kind of request.
+/// One supported Kafka request type, with its versions and field layout.
 #[derive(Debug)]
 pub(crate) struct Api {
     pub(crate) key: ApiKey,

@@ -1,4 +1,4 @@
-//! The body of a response: bytes in memory, and stored batches in their files.
+//! The body of a Kafka response, made of in-memory bytes and of file ranges that hold stored batches.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
@@ -6,7 +6,8 @@ use tidegate_cluster::{FileRange, FileRanges};
 
 use super::request::WireError;
 
-/// A part of a file is brought into the page cache as a whole.
+/// Maximum size of one file range in a response body. It is limited because each range is loaded into the page cache as
+/// a whole.
 const FILE_PART_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
@@ -27,7 +28,7 @@ impl Part {
 #[derive(Debug, Default)]
 pub struct Body {
     parts: Vec<Part>,
-    /// The bytes after `parts`.
+    /// The in-memory tail of the body, which follows `parts`.
     end: BytesMut,
 }
 
@@ -38,7 +39,7 @@ impl Body {
         Ok(Self { end, ..Self::default() })
     }
 
-    /// The buffer for the next bytes.
+    /// Returns the buffer in which to append bytes to the body.
     pub fn bytes(&mut self) -> &mut BytesMut {
         &mut self.end
     }
@@ -52,12 +53,12 @@ impl Body {
         self.parts.iter().map(Part::len).sum::<u64>() + self.end.len() as u64
     }
 
-    /// The part of the length that is in files.
+    /// The number of the body's bytes that are in files.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.parts.iter().filter(|part| matches!(part, Part::File(_))).map(Part::len).sum()
     }
 
-    /// Replaces the field that begins the body.
+    /// Overwrites the body's leading `i32`, to fill in the throttle time after the response was encoded.
     pub(crate) fn set_first_field(&mut self, value: i32) {
         self.close_end();
         if let Some(Part::Bytes(first)) = self.parts.first_mut() {

@@ -6,7 +6,7 @@ use kafka_protocol::protocol::Decodable as _;
 
 use super::request::Request;
 
-/// The bytes of the body that its decoder leaves; `None` if it refuses the body.
+/// The number of body bytes that the decoder leaves unread; `None` if it rejects the body.
 pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
     let (mut body, version) = request.decodable();
     let body = &mut body;

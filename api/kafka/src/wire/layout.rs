@@ -1,6 +1,7 @@
-//! Walks over a request without allocating. A decoder gets only what has passed, so each length that it reads is true.
+//! Validates a request's structure without allocating. Only validated requests reach a decoder, so the decoder can
+//! trust every length that it reads.
 
-/// The elements of all arrays and the tagged fields of one request.
+/// Maximum total number of array elements and tagged fields in one request.
 pub(super) const ELEMENTS_MAX: usize = 200_000;
 const CUT_SHORT: LayoutError = "a field is longer than the rest of the frame";
 
@@ -14,9 +15,9 @@ pub(super) enum Kind {
     Bytes,
     /// An array of plain values.
     List(&'static Field),
-    /// A structure.
+    /// A nested structure with the given fields.
     Row(&'static [Field]),
-    /// A structure after the byte 1, or only the byte -1.
+    /// A nullable structure: the byte 1 followed by the structure, or the byte -1 for null.
     Optional(&'static [Field]),
     /// An array of structures.
     Rows(&'static [Field]),
@@ -76,7 +77,7 @@ impl Field {
     }
 }
 
-/// A position in a frame.
+/// A cursor that walks through a request frame to validate it.
 #[derive(Debug, Default)]
 pub(super) struct FrameCursor<'f> {
     pub(super) rest: &'f [u8],
@@ -91,7 +92,7 @@ impl<'f> FrameCursor<'f> {
         self.take(N)?.try_into().map_err(|_| CUT_SHORT)
     }
 
-    /// Null counts as empty.
+    /// Reads a string. Null is returned as empty.
     pub(super) fn text(&mut self) -> Result<&'f [u8], LayoutError> {
         let length =
             if self.is_flexible { self.length()? } else { nullable(i16::from_be_bytes(self.fixed()?).into())? };
@@ -114,7 +115,7 @@ impl<'f> FrameCursor<'f> {
             let after = self.rest.len().checked_sub(size).ok_or(CUT_SHORT)?;
             self.value(present().find(|field| field.tag == Some(tag)).map_or(Kind::Fixed(size), |field| field.kind))?;
             if self.rest.len() != after {
-                return Err("a tagged field does not have its stated size");
+                return Err("a tagged field's content does not match its size prefix");
             }
         }
         Ok(())
@@ -130,7 +131,7 @@ impl<'f> FrameCursor<'f> {
             Kind::Optional(fields) => match i8::from_be_bytes(self.fixed()?) {
                 1 => self.row(fields),
                 -1 => Ok(()),
-                _ => Err("a structure is neither present nor null"),
+                _ => Err("a nullable structure must start with the byte 1 (present) or -1 (null)"),
             },
             Kind::Rows(fields) => self.array(Kind::Row(fields)),
         }
@@ -143,7 +144,7 @@ impl<'f> FrameCursor<'f> {
 
     fn count(&mut self, elements: usize) -> Result<usize, LayoutError> {
         self.elements = self.elements.saturating_add(elements);
-        if self.elements > ELEMENTS_MAX { Err("it has more than 200,000 elements") } else { Ok(elements) }
+        if self.elements > ELEMENTS_MAX { Err("the request has more than 200,000 elements") } else { Ok(elements) }
     }
 
     fn length(&mut self) -> Result<usize, LayoutError> {

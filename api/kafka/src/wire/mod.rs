@@ -1,4 +1,4 @@
-//! Frames: their validation, and the bodies of responses.
+//! Kafka's wire format: validates request frames and builds response bodies.
 
 mod apis;
 mod body;

@@ -1,4 +1,4 @@
-//! A frame that has passed the validation. No other bytes reach a decoder.
+//! A validated Kafka request frame. Unvalidated bytes never reach a decoder.
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
@@ -7,18 +7,18 @@ use kafka_protocol::protocol::{Decodable, StrBytes};
 use super::apis::APIS;
 use super::layout::{FrameCursor, LayoutError};
 
-/// About the memory for one decoded element and its part of the response.
+/// Approximate memory for one decoded element and its part of the response.
 const ELEMENT_BYTES: usize = 256;
 
 /// Why a frame cannot be read or written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    #[error("this node does not serve version {version} of request {key}")]
+    #[error("this node does not serve version {version} of request {key} (a Kafka API key)")]
     Unknown { key: i16, version: i16 },
-    /// The client gets the versions that it can use instead.
+    /// The client's `ApiVersions` request is too new. The response lists the versions that it can use instead.
     #[error("this node does not serve this version of ApiVersions")]
     NewerClient { correlation_id: i32 },
-    #[error("a frame ends before the key and the version of its request")]
+    #[error("a request frame is too short to contain an API key and a version")]
     Unnamed,
     #[error("version {version} of request {key:?} is malformed: {reason}")]
     Malformed { key: ApiKey, version: i16, reason: String },
@@ -32,13 +32,13 @@ pub struct Request {
     pub version: i16,
     pub(crate) correlation_id: i32,
     pub client_id: StrBytes,
-    /// The memory that the request takes beside its frame.
+    /// The memory that the decoded request needs in addition to its frame.
     pub(crate) decoded_bytes: usize,
     pub(super) body: Bytes,
 }
 
 impl Request {
-    /// Validates a frame without its length. Bytes after the last field are ignored, as by Kafka.
+    /// Validates a frame, given without its length prefix. As in Kafka, bytes after the last field are ignored.
     pub fn of(frame: &Bytes) -> Result<Self, WireError> {
         let mut walk = FrameCursor { rest: frame, ..FrameCursor::default() };
         let key = i16::from_be_bytes(walk.fixed().map_err(|_| WireError::Unnamed)?);
@@ -73,7 +73,7 @@ impl Request {
         })
     }
 
-    /// The strings and bytes of the result are slices of the frame.
+    /// Decodes the request body without copying: strings and byte fields are slices of the frame.
     pub fn decode<R: Decodable>(&self) -> Result<R, WireError> {
         let (mut body, version) = self.decodable();
         R::decode(&mut body, version).map_err(|error| WireError::Malformed {
@@ -83,8 +83,8 @@ impl Request {
         })
     }
 
-    /// The body in a version that the decoders know. Version 2 of the share requests adds flags that change nothing
-    /// here: a fetch always keeps its limit of records, and a renewal asks for none.
+    /// Converts the body to a version that the decoders support. Version 2 of the share requests only adds flags that
+    /// have no effect here: a fetch always respects its record limit, and a renewal requests no records.
     pub(super) fn decodable(&self) -> (Bytes, i16) {
         let (number_bytes, flag_bytes) = match (self.key, self.version) {
             (ApiKey::ShareFetch, 2) => (24, 2),

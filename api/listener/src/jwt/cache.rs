@@ -1,4 +1,4 @@
-//! Tokens with a correct signature, by their hash. The tokens themselves are not kept.
+//! Caches JWTs whose signature has been verified, keyed by their hash. The tokens themselves are not stored.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,22 +6,24 @@ use std::sync::Arc;
 use super::claims::Claims;
 use super::keys::Digest;
 
-/// The size of one generation: about 15,000 tokens without groups.
+/// The maximum size of each half (young and old generation) of the cache of verified JWTs. It is enough for about
+/// 15,000 tokens that list no user groups.
 const GENERATION_BYTES_MAX: usize = 4 << 20;
-/// An estimate of what an entry, and what each of its groups, needs besides the text.
+/// Estimated memory overhead of a cached JWT, and of each user group that it lists, excluding the strings.
 const ENTRY_BYTES: usize = 256;
 const GROUP_BYTES: usize = 48;
 
-/// A token with a correct signature. It counts only while its issuer publishes the key.
+/// A token with a verified signature. The entry is valid only while the issuer publishes the signing key.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// The issuer's position among the node's issuers.
+    /// The index of the token's issuer in the list of configured issuers.
     pub(super) issuer: usize,
     pub(super) key: Digest,
     pub(super) claims: Claims,
 }
 
-/// Two generations of entries. When the young one is full, the old one is dropped. A used entry becomes young again.
+/// A cache of verified tokens that approximates LRU with two generations. When the young generation is full, the old
+/// one is dropped. A cache hit moves the entry to the young generation.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     young: HashMap<Digest, Arc<Entry>>,

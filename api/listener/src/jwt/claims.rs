@@ -1,4 +1,4 @@
-//! The claims of a token: for whom it is, when it is valid, and whom it names.
+//! Validates a JWT's claims: its audience, its validity period, and the principal and groups that it identifies.
 
 use std::time::Duration;
 
@@ -9,36 +9,38 @@ use super::config::IssuerConfig;
 use super::token::JwtError;
 
 const NAME_BYTES_MAX: usize = 255;
-/// A token with more groups is refused. Leaving some out could evade an ACL that denies.
+/// The maximum number of user groups in a JWT. A token with more is rejected, because ignoring some could bypass a deny
+/// ACL.
 const GROUPS_MAX: usize = 256;
-/// The start of the year 10000, in seconds. A later time is probably one in milliseconds.
+/// The upper bound for time claims: the start of the year 10000, in seconds. A larger value is rejected, because it was
+/// probably given in milliseconds by mistake.
 const SECONDS_MAX: f64 = 253_402_300_800.0;
 
 /// The caller that a valid token names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// The issuer's prefix and the principal claim, without `User:`.
+    /// The user name: the issuer's configured prefix followed by the principal claim, without `User:`.
     pub name: String,
-    /// The issuer's prefix and each group, without `Group:`; sorted, each once.
+    /// The user's group names, each with the issuer's configured prefix and without `Group:`. Sorted and deduplicated.
     pub groups: Vec<String>,
     /// The first moment at which the token is refused: `exp` plus the clock skew.
     pub expires_at: Timestamp,
 }
 
-/// The claims that matter, with the issuer's configuration applied.
+/// A token's identity and validity period, extracted as the issuer's configuration specifies.
 #[derive(Debug)]
 pub(super) struct Claims {
     pub(super) caller: Verified,
-    /// `nbf` minus the clock skew.
+    /// The time from which the token is accepted: its `nbf` claim minus the allowed clock skew.
     not_before: Option<Timestamp>,
 }
 
 impl Claims {
-    /// Checks all of a payload that does not depend on the time.
+    /// Runs all checks on the payload that do not depend on the current time.
     pub(super) fn of(payload: &Value, config: &IssuerConfig) -> Result<Self, JwtError> {
         check_audience(payload, config)?;
         let skew = i64::try_from(config.clock_skew.as_millis()).unwrap_or(i64::MAX);
-        let end = millis(&payload["exp"]).ok_or(JwtError::Invalid("the token has no valid end (exp)"))?;
+        let end = millis(&payload["exp"]).ok_or(JwtError::Invalid("the token has no valid expiry (exp)"))?;
         let start = payload
             .get("nbf")
             .map(|start| millis(start).ok_or(JwtError::Invalid("the token's start (nbf) is not a time")));
@@ -46,7 +48,7 @@ impl Claims {
 
         let name = find(payload, &config.principal_claim).and_then(|claim| prefixed(claim, config));
         let name = name.ok_or(JwtError::Invalid("the token's principal claim is missing or not a valid name"))?;
-        // Some providers let users enter any address.
+        // Some providers let users enter any email address without verifying it.
         if config.principal_claim == "email"
             && payload.get("email_verified").is_some_and(|is| *is != true && *is != "true")
         {
@@ -83,7 +85,7 @@ fn check_audience(payload: &Value, config: &IssuerConfig) -> Result<(), JwtError
         Some(claim) if is_own(claim) => Ok(()),
         Some(_) => Err(JwtError::Invalid("the token's audience claim is not this cluster")),
         None => Err(JwtError::Invalid(
-            "the token has no audience (aud), or not the claim that the issuer's audience.claim names",
+            "the token has no audience (aud), or lacks the claim that the issuer's audience.claim names",
         )),
     }
 }
@@ -126,20 +128,21 @@ fn items(claim: &Value) -> &[Value] {
     }
 }
 
-/// Converts seconds since 1970, which may have a fraction.
+/// Converts a time claim from seconds since 1970, which may have a fraction, to milliseconds.
 fn millis(claim: &Value) -> Option<i64> {
     let seconds = claim.as_f64().filter(|seconds| *seconds < SECONDS_MAX)?;
     i64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_millis()).ok()
 }
 
-/// Follows a path with dots. A name may contain dots itself, as `https://example.org/roles` does.
+/// Looks up a claim by its dotted path. A name may itself contain dots, as `https://example.org/roles` does.
 fn find<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
     object
         .get(path)
         .or_else(|| path.match_indices('.').find_map(|(at, _)| find(object.get(&path[..at])?, &path[at + 1..])))
 }
 
-/// The prefix and the claim, if the claim can be a name. `*` means everybody in ACLs.
+/// Prepends the issuer's prefix to the claim, if the claim is a valid name. `*` is not, because it matches everyone in
+/// ACLs.
 fn prefixed(claim: &Value, config: &IssuerConfig) -> Option<String> {
     let is_name =
         |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && *name != "*" && !name.contains(char::is_control);

@@ -1,4 +1,4 @@
-//! The configuration of an issuer, and its rules.
+//! Defines and validates the configuration of a JWT issuer.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,45 +13,45 @@ use super::file::{IssuerFile, bearer_token, key_set};
 
 const PREFIX_BYTES_MAX: usize = 64;
 
-/// An identity provider whose tokens the node accepts: the keys `auth.jwt.<name>.…`.
+/// An identity provider whose tokens the node accepts, configured by `auth.jwt.<name>.…`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IssuerConfig {
-    /// The name in configuration keys and log lines.
+    /// The issuer's name in configuration keys and log lines.
     pub name: String,
     /// The exact value of `iss`. Without `jwks_uri` it is also the base URL of OpenID discovery.
     pub issuer: String,
-    /// The audience claim must contain one of these.
+    /// The accepted audiences. A token's audience claim must contain at least one of them.
     pub audience: Vec<String>,
-    /// The claim with the audience, usually `aud`. Dots lead into nested objects.
+    /// The claim with the audience, usually `aud`. Dots select nested fields.
     pub audience_claim: String,
-    /// A file with the keys. With it, the node does not call the provider.
+    /// A file with the issuer's public keys (a JWKS). If it is set, the node does not contact the provider.
     pub jwks_file: Option<IssuerFile>,
-    /// A file with the bearer token that the provider wants for its keys.
+    /// A file that contains the bearer token with which the keys are fetched.
     pub token_file: Option<IssuerFile>,
-    /// The URL of the keys; `None` means the one that discovery names.
+    /// The URL of the issuer's public keys; `None` finds the URL by OpenID discovery.
     pub jwks_uri: Option<String>,
-    /// The time between two fetches of the keys.
+    /// The interval at which the issuer's public keys are fetched again.
     pub refresh: Duration,
-    /// The authorities of the provider's certificate, in PEM; `None` means those of the system.
+    /// The CA certificates for the provider's TLS certificate, in PEM; `None` uses the system's trust store.
     pub authorities: Option<Vec<u8>>,
     /// The allowed values of `alg`, such as `RS256`.
     pub algorithms: Vec<String>,
-    /// The claim with the caller's name. Dots lead into nested objects.
+    /// The claim with the caller's name. Dots select nested fields.
     pub principal_claim: String,
-    /// The claim with the caller's groups, if groups are used. Dots lead into nested objects.
+    /// The claim with the caller's groups, if groups are used. Dots select nested fields.
     pub groups_claim: Option<String>,
-    /// The text before the caller's name and before each group.
+    /// The prefix added to the caller's name and to each group name.
     pub prefix: String,
-    /// The tolerance for `exp` and `nbf`.
+    /// The clock skew tolerated when checking a token's `exp` and `nbf` claims.
     pub clock_skew: Duration,
-    /// The id of the console as a public client of the provider; `None` if people do not sign in with it.
+    /// The web console's public OAuth client id at this provider; `None` if the console does not sign users in with it.
     pub console_client_id: Option<String>,
-    /// The scopes that the console asks for, separated by spaces.
+    /// The OAuth scopes that the web console requests at sign-in, separated by spaces.
     pub console_scope: String,
 }
 
 impl IssuerConfig {
-    /// Checks the issuers of a node, without the network.
+    /// Validates the issuers' configurations without contacting the providers.
     ///
     /// # Errors
     /// The first problem, as a sentence that begins with the configuration key.
@@ -88,7 +88,7 @@ impl IssuerConfig {
         }
         if self.prefix.len() > PREFIX_BYTES_MAX || self.prefix.contains(char::is_control) {
             return Err(format!(
-                "principal.prefix: a prefix has at most {PREFIX_BYTES_MAX} bytes and no control characters"
+                "principal.prefix: a prefix can have at most {PREFIX_BYTES_MAX} bytes and no control characters"
             ));
         }
         if self.console_client_id.is_some() {
@@ -97,13 +97,13 @@ impl IssuerConfig {
         self.check_source()
     }
 
-    /// The origin that the console calls to sign in with this provider, if it does.
+    /// The origin that the console contacts to sign in with this provider; `None` if the console does not use it.
     pub fn console_origin(&self) -> Option<String> {
         self.console_client_id.as_ref()?;
         Some(safe_url(&self.issuer).ok()?.origin().ascii_serialization())
     }
 
-    /// Checks where the keys come from.
+    /// Validates the settings that say where the issuer's public keys are loaded from.
     fn check_source(&self) -> Result<(), String> {
         if let Some(file) = &self.jwks_file {
             if self.jwks_uri.is_some() || self.token_file.is_some() || self.authorities.is_some() {
@@ -125,11 +125,14 @@ impl IssuerConfig {
         self.algorithms.iter().any(|name| name.parse().is_ok_and(|allowed: Algorithm| allowed == algorithm))
     }
 
-    /// The URL of the keys if it is given, otherwise the URL of the discovery document.
+    /// The first URL to request for the issuer's public keys: `jwks_uri` if it is set, or else the OpenID discovery
+    /// document.
     pub(super) fn first_url(&self) -> Result<Url, String> {
         if let Some(uri) = &self.jwks_uri {
             if uri.starts_with("file:") {
-                return Err("jwks.uri: the URL must begin with https://; jwks.file names a file of keys".to_owned());
+                return Err(
+                    "jwks.uri: the URL must begin with https://; for a local file of keys, set jwks.file".to_owned()
+                );
             }
             return safe_url(uri).map_err(|problem| format!("jwks.uri: {problem}"));
         }
@@ -138,7 +141,7 @@ impl IssuerConfig {
         Ok(url)
     }
 
-    /// The given authorities; `None` means those of the system.
+    /// The configured CA certificates; `None` uses the system's trust store.
     pub(super) fn roots(&self) -> Result<Option<RootCertStore>, String> {
         let Some(pem) = &self.authorities else { return Ok(None) };
         let mut roots = RootCertStore::empty();
@@ -154,7 +157,7 @@ impl IssuerConfig {
     }
 }
 
-/// Parses a URL whose answers nobody on the network can change.
+/// Parses a URL, and requires HTTPS or loopback so that nobody on the network can tamper with its responses.
 pub(super) fn safe_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).map_err(|error| format!("this is not a URL: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {

@@ -14,7 +14,7 @@ use super::file::{IssuerFile, bearer_token, key_set};
 use super::keys::KeySet;
 use crate::tls::{outgoing, with_causes};
 
-/// The time for discovery and the JWKS together.
+/// The total timeout for discovery and fetching the JWKS.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 const REDIRECTS_MAX: usize = 3;
@@ -34,8 +34,10 @@ impl Fetcher {
         }
     }
 
+    /// Loads the issuer's current public keys from its file or provider.
+    ///
     /// # Errors
-    /// A sentence for the log.
+    /// Returns a message to log.
     pub(super) async fn fetch(&self) -> Result<KeySet, String> {
         match self {
             Self::File(file) => timeout(TIMEOUT, file.parse(key_set))
@@ -43,7 +45,7 @@ impl Fetcher {
                 .map_err(|_| format!("jwks.file was not read within {TIMEOUT:?}"))?,
             Self::Provider(provider) => timeout(TIMEOUT, provider.fetch())
                 .await
-                .map_err(|_| format!("the provider did not answer within {TIMEOUT:?}"))?,
+                .map_err(|_| format!("the provider did not respond within {TIMEOUT:?}"))?,
         }
     }
 }
@@ -115,21 +117,21 @@ impl Provider {
         if !status.is_success() {
             let advice = match &self.token_file {
                 _ if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => "",
-                None => "; if the provider wants a token, set jwks.token.file",
+                None => "; if the provider requires a token, set jwks.token.file",
                 Some(_) if is_configured => "; the provider refuses the token of jwks.token.file",
                 Some(_) => "; this server gets the token of jwks.token.file only if jwks.uri names it",
             };
-            return Err(format!("{url}: the status is {status}{advice}"));
+            return Err(format!("{url}: the request failed, the status is {status}{advice}"));
         }
 
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(refuse)? {
             if body.len() + chunk.len() > DOCUMENT_BYTES_MAX {
-                return Err(format!("{url}: the answer is longer than {DOCUMENT_BYTES_MAX} bytes"));
+                return Err(format!("{url}: the response is longer than {DOCUMENT_BYTES_MAX} bytes"));
             }
             body.extend_from_slice(&chunk);
         }
-        serde_json::from_slice(&body).map_err(|error| format!("{url}: the answer is not JSON: {error}"))
+        serde_json::from_slice(&body).map_err(|error| format!("{url}: the response is not JSON: {error}"))
     }
 }
 

@@ -1,4 +1,5 @@
-//! A file that is read at each fetch of the keys, because its content is replaced while the node runs.
+//! Reads an issuer's key file or token file. The file is reread at each fetch, because it can be replaced while the
+//! node runs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use tokio::sync::Mutex;
 
 use super::keys::KeySet;
 
-/// A file that the configuration of an issuer names. Two are equal if their paths are.
+/// An issuer's key file or token file. Equality compares only the paths.
 #[derive(Debug, Clone)]
 pub struct IssuerFile {
     path: PathBuf,
@@ -19,7 +20,7 @@ pub struct IssuerFile {
 }
 
 impl IssuerFile {
-    /// `read` returns the content of a file and limits its size. It may block.
+    /// Creates a handle for the file at `path`. `read` loads the file with a size limit, and may block.
     pub fn new(path: PathBuf, read: fn(&Path) -> io::Result<Vec<u8>>) -> Self {
         Self { path, read, reading: Arc::default() }
     }
@@ -55,11 +56,11 @@ pub(super) fn key_set(content: &[u8]) -> Result<KeySet, String> {
     KeySet::parse(&serde_json::from_slice(content).map_err(|error| format!("the file is not JSON: {error}"))?)
 }
 
-/// The token in a file. The error has nothing of the content.
+/// Parses the bearer token in a file. Errors never include the file's content.
 pub(super) fn bearer_token(content: &[u8]) -> Result<String, String> {
     let token = content.trim_ascii();
     if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
-        return Err("the file must have one token, and nothing else".to_owned());
+        return Err("the file must have one token (the bearer token), and nothing else".to_owned());
     }
     Ok(String::from_utf8_lossy(token).into_owned())
 }

@@ -1,4 +1,4 @@
-//! An issuer's public keys (a JWKS, RFC 7517), and which of them may have signed a token.
+//! Parses an issuer's public keys (a JWKS, RFC 7517), and finds the key that signed a token.
 
 use std::ops::RangeInclusive;
 
@@ -10,9 +10,10 @@ use serde_json::Value;
 use super::token::{JwtError, Signed};
 
 const KEYS_MAX: usize = 256;
-/// The most keys that are tried for one token. Only a token without `kid` has more than one.
+/// Maximum number of keys tried for one token. Only a token without `kid` has more than one candidate.
 const CANDIDATES_MAX: usize = 4;
-/// 2048 to 4096 bits. RFC 7518 forbids shorter keys, and the library has no longer ones.
+/// The accepted RSA key sizes, 2048 to 4096 bits. RFC 7518 forbids shorter keys, and the library does not support
+/// longer ones.
 const MODULUS_BYTES: RangeInclusive<usize> = 256..=512;
 
 /// A SHA-256 hash.
@@ -24,7 +25,7 @@ pub(super) fn digest(bytes: &[u8]) -> Digest {
     digest
 }
 
-/// A key for signatures.
+/// An issuer's public key, used to verify token signatures.
 #[derive(Debug)]
 pub(super) struct Key {
     /// The hash of the whole JWK.
@@ -36,7 +37,7 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// Returns `None` for a key of an unknown type, for another purpose, or with wrong sizes.
+    /// Parses a JWK. Returns `None` if its type is unknown, it is not meant for signatures, or its size is wrong.
     fn parse(jwk: &Value) -> Option<Self> {
         let is_for_signatures = jwk.get("use").is_none_or(|purpose| purpose == "sig")
             && jwk
@@ -80,7 +81,7 @@ pub(super) struct KeySet(Vec<Key>);
 impl KeySet {
     /// Reads a JWKS, and skips the keys that are not usable.
     pub(super) fn parse(document: &Value) -> Result<Self, String> {
-        let keys = document["keys"].as_array().ok_or("the answer is not a JWKS: it has no list 'keys'")?;
+        let keys = document["keys"].as_array().ok_or("the document is not a JWKS: it has no list 'keys'")?;
         if keys.len() > KEYS_MAX {
             return Err(format!("the JWKS has more than {KEYS_MAX} keys"));
         }
@@ -100,17 +101,17 @@ impl KeySet {
         self.0.iter().all(|key| other.contains(&key.digest)) && other.0.iter().all(|key| self.contains(&key.digest))
     }
 
-    /// The keys that fit a token's `alg` and `kid`. A missing `kid` on either side fits.
+    /// The keys that match a token's `alg` and `kid`. A missing `kid` on either side counts as a match.
     pub(super) fn candidates(&self, signed: &Signed) -> impl Iterator<Item = &Key> {
         let has_id = |key: &Key| key.id.is_none() || signed.key_id.is_none() || key.id == signed.key_id;
         self.0.iter().filter(move |key| key.algorithms.contains(&signed.algorithm) && has_id(key)).take(CANDIDATES_MAX)
     }
 
-    /// The key that has signed a token; `None` if a key that is not in this set may have. Takes up to some
+    /// Returns the key that signed a token, or `None` if the signer may be a key outside this set. Can take a few
     /// milliseconds.
     ///
     /// # Errors
-    /// The token names a key of this set, and that key has not signed it.
+    /// The token names a key in this set, but that key did not sign it.
     pub(super) fn signer(&self, signed: &Signed) -> Result<Option<Digest>, JwtError> {
         let has_signed = |key: &&Key| {
             jsonwebtoken::crypto::verify(&signed.signature, signed.message.as_bytes(), &key.public, signed.algorithm)

@@ -46,7 +46,7 @@ use tidegate_model::tasks::run_blocking;
 pub use token::JwtError;
 use token::Signed;
 
-/// The most requests that wait for a signature check.
+/// Maximum number of requests that can wait for a signature check.
 const QUEUED_CHECKS_MAX: usize = 1024;
 /// How long a token waits for the check of its signature.
 const CHECK_WAIT: Duration = Duration::from_secs(30);
@@ -58,7 +58,8 @@ pub struct Issuers {
     clock: Arc<dyn Clock>,
     cache: Mutex<Cache>,
     queued_checks: Limit,
-    /// Signature checks get half of the cores, so a flood of bad tokens leaves the other half to known callers.
+    /// Limits concurrent signature checks to half of the cores, so that a flood of bad tokens leaves the other half to
+    /// authenticated callers.
     running_checks: Limit,
 }
 
@@ -69,11 +70,11 @@ struct Issuer {
 }
 
 impl Issuers {
-    /// Starts one task for each issuer, which fetches its keys until `self` is dropped. No provider has to be
+    /// Starts one task for each issuer, which fetches its keys until `self` is dropped. Succeeds even if no provider is
     /// reachable.
     ///
     /// # Errors
-    /// A sentence that begins with the configuration key: see [`IssuerConfig::check`]. TLS cannot be set up.
+    /// [`IssuerConfig::check`] fails, or TLS cannot be set up. The message begins with the configuration key.
     ///
     /// # Panics
     /// If there are issuers, and the caller is outside of a Tokio runtime.
@@ -119,7 +120,7 @@ impl Issuers {
         self.cache.lock()
     }
 
-    /// Checks everything but the time. The cheap checks come first.
+    /// Verifies a token's format, claims and signature, but not its validity period. The cheap checks come first.
     async fn check(&self, token: &str) -> Result<Entry, JwtError> {
         let (signed, payload) = token::parse(token)?;
         let index = self.issuers.iter().position(|issuer| payload["iss"] == issuer.config.issuer.as_str());
@@ -133,7 +134,7 @@ impl Issuers {
         Ok(Entry { issuer: index, key: self.signer(issuer, &Arc::new(signed)).await?, claims })
     }
 
-    /// The key that has signed a token. An unknown key leads to a fetch.
+    /// Finds the key that signed a token, and refetches the issuer's keys if it is unknown.
     async fn signer(&self, issuer: &Issuer, signed: &Arc<Signed>) -> Result<Digest, JwtError> {
         let known = issuer.keys.current();
         if let Some(key) = self.signer_among(&known, signed).await? {

@@ -15,34 +15,35 @@ use super::fetch::Fetcher;
 use super::keys::KeySet;
 use super::token::JwtError;
 
-/// The time after a fetch for an unknown key in which no other unknown key causes one. A failed fetch is repeated after
-/// the same time.
+/// The minimum time between downloads of an issuer's public keys that are triggered by JWTs with an unknown signing
+/// key. A failed download is retried after at most this time.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
-/// The most requests that wait for one fetch.
+/// Maximum number of requests that can wait for one download of an issuer's public keys.
 const WAITING_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 struct State {
-    /// The keys of the last successful fetch. The pointer changes only if the keys do.
+    /// The issuer's public keys from the last successful download. The pointer changes only if the keys do.
     keys: Arc<KeySet>,
-    /// The outcome of the last fetch; `None` before the first one ends.
+    /// The outcome of the last download of the issuer's public keys; `None` before the first one ends.
     outcome: Option<Result<(), String>>,
-    /// Whether requests wait for a fetch.
+    /// Whether any request is waiting for the issuer's public keys to be fetched again.
     is_wanted: bool,
-    /// The end of the pause, on the monotonic clock.
+    /// Until this time on the monotonic clock, a JWT with an unknown signing key triggers no download of the issuer's
+    /// keys.
     paused_until: Duration,
 }
 
 impl State {
-    /// Asks for a fetch, unless the keys are newer than `seen` or the pause lasts. Returns whether the task has to be
-    /// woken.
+    /// Requests a download of the issuer's public keys, unless they have changed since `seen` or `paused_until` is
+    /// still in the future. Returns whether the download task must be woken.
     fn want(&mut self, seen: &Arc<KeySet>, now: Duration) -> bool {
         let is_due = !self.is_wanted && now >= self.paused_until && Arc::ptr_eq(seen, &self.keys);
         self.is_wanted |= is_due;
         is_due
     }
 
-    /// Records a fetch. `was_wanted` says whether requests were waiting when it began.
+    /// Stores the result of a key fetch. `was_wanted` says whether requests were already waiting when it started.
     fn record(&mut self, fetched: Result<KeySet, String>, was_wanted: bool, now: Duration) {
         // A regular fetch that began before the request may have missed the new key. Then the request waits for the
         // next one.
@@ -76,15 +77,16 @@ impl Refresher {
         Self { state, waiting: Limit::new(LimitKind::KeyWaiters, WAITING_MAX).with_metrics(), clock, task }
     }
 
-    /// The known keys, which are none before the first successful fetch.
+    /// The issuer's known public keys; empty before the first successful download.
     pub(super) fn current(&self) -> Arc<KeySet> {
         Arc::clone(&self.state.borrow().keys)
     }
 
-    /// The keys after a fetch, for a token whose key is not in `seen`. During the pause, the last fetch counts.
+    /// Fetches the issuer's public keys again for a JWT whose signing key is not in `seen`. If a JWT already triggered
+    /// a fetch within the last `PAUSE`, it only returns the last fetch's result.
     ///
     /// # Errors
-    /// [`JwtError::Unavailable`] if that fetch failed, or if too many requests wait.
+    /// [`JwtError::Unavailable`] if that fetch failed, or if too many requests are waiting.
     pub(super) async fn refetch(&self, seen: &Arc<KeySet>) -> Result<Arc<KeySet>, JwtError> {
         let _waiting = self.waiting.admit(1).map_err(|_| JwtError::Unavailable)?;
         self.state.send_if_modified(|state| state.want(seen, self.clock.monotonic()));
@@ -117,7 +119,7 @@ async fn run(issuer: String, interval: Duration, fetcher: Fetcher, state: watch:
     }
 }
 
-/// Logs a fetch whose result differs from the last result.
+/// Logs a download of the issuer's public keys if its result differs from the previous one.
 fn log_change(issuer: &str, known: &KeySet, before: Option<&Result<(), String>>, fetched: &Result<KeySet, String>) {
     match (before, fetched) {
         (Some(Ok(())), Ok(keys)) if keys.is_same(known) => {}

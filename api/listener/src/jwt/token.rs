@@ -1,4 +1,4 @@
-//! The parts of a token in compact form (RFC 7515), and why a token is refused.
+//! Parses a JWT in compact form (RFC 7515), and defines the reasons for rejecting one.
 //!
 //! Only `alg`, `kid` and `crit` of the header are read. So a key that the token carries or points to (`jwk`, `jku`,
 //! `x5c`, `x5u`) is never used.
@@ -16,23 +16,23 @@ const MALFORMED: JwtError = JwtError::Invalid("the token is not a signed JWT");
 /// Why a token is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JwtError {
-    /// The token is not acceptable, for this reason. The reason contains nothing of the token or the configuration.
+    /// The token is invalid. The reason never includes any part of the token or the configuration.
     Invalid(&'static str),
-    /// The token is genuine, and its time is over.
+    /// The token is genuine, but has expired.
     Expired,
-    /// The token cannot be judged now: its key is unknown and the provider does not answer, or too many tokens wait for
-    /// their check.
+    /// The token cannot be verified now: its key is unknown and the provider does not respond, or too many tokens are
+    /// waiting to be checked.
     Unavailable,
 }
 
-/// What a signature check needs of a token.
+/// The parts of a token that a signature check needs.
 #[derive(Debug)]
 pub(super) struct Signed {
     pub(super) algorithm: Algorithm,
     pub(super) key_id: Option<String>,
-    /// Header and payload as they were sent.
+    /// The signed text: the token's header and payload, exactly as they were sent.
     pub(super) message: String,
-    /// In base64url.
+    /// The token's signature, in base64url.
     pub(super) signature: String,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn parse(token: &str) -> Result<(Signed, Value), JwtError> {
     let header = object(header).ok_or(MALFORMED)?;
     let payload = object(payload).ok_or(MALFORMED)?;
     if header.get("crit").is_some() {
-        return Err(JwtError::Invalid("the token needs extensions (crit) that the node does not have"));
+        return Err(JwtError::Invalid("the token needs extensions (crit) that the node does not support"));
     }
     let algorithm = header["alg"].as_str().and_then(|name| name.parse().ok()).ok_or(ALGORITHM_NOT_ALLOWED)?;
     let key_id = match &header["kid"] {

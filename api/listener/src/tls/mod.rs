@@ -1,6 +1,6 @@
-//! TLS of the listeners and of the calls to other nodes: settings from PEM, and the handshakes.
+//! TLS for the listeners and for connections to other nodes: loads settings from PEM and performs handshakes.
 //!
-//! Each handshake takes the current [`TlsSettings`]. A connection keeps those of its handshake when they are replaced.
+//! Each handshake uses the current [`TlsSettings`]. Replacing the settings does not affect established connections.
 
 pub mod outgoing;
 mod refusal;
@@ -32,7 +32,7 @@ pub struct Tls {
     refusals: Arc<RefusalLog>,
 }
 
-/// Replaces the settings of a [`Tls`], and does not keep it alive.
+/// A weak handle for replacing the settings of a [`Tls`], for example with a renewed certificate.
 #[derive(Debug)]
 pub struct TlsReplacer(Weak<ArcSwap<TlsSettings>>);
 
@@ -51,7 +51,6 @@ impl TlsReplacer {
 }
 
 impl Tls {
-    /// Begins with these settings.
     pub fn new(settings: TlsSettings) -> Self {
         Self { settings: Arc::new(ArcSwap::from_pointee(settings)), refusals: Arc::default() }
     }
@@ -87,10 +86,10 @@ impl Tls {
         }
     }
 
-    /// The handshake of a caller. The listener's certificate must be valid for the host of `address` (`host:port`).
+    /// Performs a client handshake. The listener's certificate must be valid for the host of `address` (`host:port`).
     ///
     /// # Errors
-    /// The host is no valid name, or the handshake fails.
+    /// The host is not a valid name, or the handshake fails.
     pub async fn connect(&self, stream: TcpStream, address: &str) -> io::Result<client::TlsStream<TcpStream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned())

@@ -1,4 +1,4 @@
-//! TLS for the calls that a node makes to other servers.
+//! TLS settings for the node's requests to servers outside the cluster.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
 
-/// The settings for calls to servers outside the cluster. Without `roots`, the system's authorities are read, but only
-/// if they are needed, because a system may have none.
+/// Builds the TLS settings for requests to external servers. Without `roots`, the system's trust store is loaded, but
+/// only if `is_https` is set, because a system may have none.
 ///
 /// # Errors
-/// They cannot be read.
+/// The trust store cannot be read.
 pub fn outgoing(roots: Option<RootCertStore>, is_https: bool) -> Result<ClientConfig, rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

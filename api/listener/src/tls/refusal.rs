@@ -1,10 +1,11 @@
-//! Says in words why a handshake has failed because of a certificate.
+//! Turns certificate errors from TLS handshakes into readable log messages.
 
 use std::io;
 
 use rustls::{AlertDescription as Alert, CertificateError, Error};
 
-/// The line for the log about a handshake with `other`. `None` if no certificate is the cause, as with port scans.
+/// The log message for a failed TLS handshake with `other`; `None` if the failure is not about a certificate, as with
+/// port scans.
 pub(super) fn line(other: &str, error: &io::Error) -> Option<String> {
     Some(match error.get_ref()?.downcast_ref()? {
         Error::InvalidCertificate(error) => format!("the certificate of {other} is refused: {}", reason(error)),
@@ -18,7 +19,7 @@ pub(super) fn line(other: &str, error: &io::Error) -> Option<String> {
     })
 }
 
-/// The text has no current time, so a repeated refusal has the same one.
+/// Describes a certificate error. The text omits the current time, so that repeated refusals produce identical lines.
 pub(super) fn reason(error: &CertificateError) -> String {
     let reason = match error {
         CertificateError::UnknownIssuer => {

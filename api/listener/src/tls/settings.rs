@@ -1,4 +1,4 @@
-//! Checks certificates, a key and authorities in PEM, and makes the configurations of rustls from them.
+//! Validates PEM certificates, private keys and CA certificates, and builds rustls configurations from them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 /// Whether clients are asked for a certificate (`tls.client.auth`). A certificate that is sent must be valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They are not asked.
+    /// Clients are not asked for a certificate.
     None,
-    /// They can connect without one.
+    /// Clients are asked for a certificate, but can connect without one.
     Requested,
-    /// They cannot connect without one.
+    /// Clients must present a certificate.
     Required,
 }
 
@@ -28,18 +28,18 @@ pub enum ClientAuth {
 pub enum TlsPurpose {
     /// The client listener: TLS 1.2 and 1.3.
     Clients(ClientAuth),
-    /// The peer listener and the calls to other nodes: TLS 1.3 with a certificate at both ends.
+    /// The peer listener and connections to other nodes: TLS 1.3 with mutual authentication.
     Peers,
 }
 
-/// The contents of a listener's files. Debug output hides them.
+/// The contents of a listener's certificate, key and CA files. Debug output hides them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pem {
     /// The node's certificate, followed by those of intermediate authorities.
     pub certificate: Vec<u8>,
     /// The private key without a password: PKCS #8, PKCS #1 or SEC 1.
     pub key: Vec<u8>,
-    /// The certificates of the authorities that sign those of the other side. Unused with [`ClientAuth::None`].
+    /// The CA certificates that verify the other side's certificate. Unused with [`ClientAuth::None`].
     pub authorities: Vec<u8>,
 }
 
@@ -52,20 +52,20 @@ impl fmt::Debug for Pem {
 /// One of the files of [`Pem`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PemFile {
-    /// [`Pem::certificate`].
+    /// The file with the node's certificate chain.
     Certificate,
-    /// [`Pem::key`].
+    /// The file with the node's private key.
     Key,
-    /// [`Pem::authorities`].
+    /// The file with the trusted CA certificates.
     Authorities,
 }
 
-/// Why files cannot be used.
+/// Why a TLS certificate, key or CA file cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsError {
     /// The file that is wrong.
     pub file: PemFile,
-    /// A sentence about that file, without any of its content.
+    /// What is wrong with the file. Never includes the file's content.
     pub reason: String,
 }
 
@@ -75,7 +75,7 @@ impl PemFile {
     }
 }
 
-/// What handshakes need.
+/// The validated configuration that TLS handshakes use.
 #[derive(Debug)]
 pub struct TlsSettings {
     pub(super) listener: Arc<ServerConfig>,
@@ -84,11 +84,11 @@ pub struct TlsSettings {
 }
 
 impl TlsSettings {
-    /// Checks the files' contents.
+    /// Validates the files' contents.
     ///
     /// # Errors
-    /// A file has not what it should have, or the key belongs to another certificate. For [`TlsPurpose::Peers`] also if
-    /// a node with the same authorities would refuse the certificate now.
+    /// A file lacks the expected content, or the key belongs to another certificate. For [`TlsPurpose::Peers`], also if
+    /// a node that trusts the same CAs would reject the certificate now.
     pub fn new(purpose: TlsPurpose, pem: &Pem) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let chain = certificates(&pem.certificate, PemFile::Certificate)?;
@@ -128,20 +128,20 @@ impl TlsSettings {
         Ok(Self { listener: Arc::new(listener), caller: Arc::new(caller), expires_at })
     }
 
-    /// The end of the node's certificate, in seconds since 1970-01-01 UTC.
+    /// When the node's certificate expires, in seconds since 1970-01-01 UTC.
     pub const fn expires_at(&self) -> i64 {
         self.expires_at
     }
 }
 
-/// Returns at least one certificate.
+/// Parses the certificates in a PEM file, and fails if there is none.
 fn certificates(pem: &[u8], file: PemFile) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => {
             Err(file.error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----"))
         }
         Ok(found) => Ok(found),
-        Err(_) => Err(file.error("it is incomplete or no valid PEM")),
+        Err(_) => Err(file.error("it is incomplete or not valid PEM")),
     }
 }
 
@@ -163,7 +163,7 @@ fn certified_key(
     })
 }
 
-/// The authorities, and the listener's check of certificates against them.
+/// Parses the CA certificates, and builds the verifier that checks client certificates against them.
 fn authorities(
     purpose: TlsPurpose,
     pem: &[u8],

@@ -15,7 +15,7 @@ const SUBJECT_BYTES_MAX: usize = 512;
 /// The tag of a sequence in ASN.1.
 const SEQUENCE: Tag = Tag(0x10);
 
-/// The attributes that have names (RFC 4514, section 3), by the content of their object identifiers in DER.
+/// Maps DER-encoded object identifiers to short attribute names such as `CN` (RFC 4514, section 3).
 const NAMES: [(&[u8], &str); 9] = [
     (b"\x55\x04\x03", "CN"),
     (b"\x55\x04\x06", "C"),
@@ -28,16 +28,16 @@ const NAMES: [(&[u8], &str); 9] = [
     (b"\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x19", "DC"),
 ];
 
-/// The subject of a certificate in DER, and the first time at which the certificate is not valid.
-/// `None` if it is empty, malformed, or longer than [`SUBJECT_BYTES_MAX`].
+/// Returns the subject and the expiry time of a DER-encoded certificate. `None` if the subject is empty, malformed, or
+/// longer than [`SUBJECT_BYTES_MAX`].
 pub(crate) fn subject_of(certificate: &[u8]) -> Option<(String, Timestamp)> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let end = certificate.validity().not_after.timestamp().saturating_add(1).saturating_mul(1_000);
     Some((text(certificate.subject().as_raw())?, Timestamp::from_millis(end)))
 }
 
-/// The library's parser of names skips what it cannot read, so two subjects could have the same text. This one reads
-/// every byte.
+/// Formats a distinguished name, reading every byte. The library's parser skips what it cannot read, so it could give
+/// two subjects the same text.
 fn text(name: &[u8]) -> Option<String> {
     let relative = |set: &&[u8]| {
         let attributes = elements(set, Tag::Set)?.into_iter().map(attribute).collect::<Option<Vec<_>>>()?;
@@ -140,7 +140,7 @@ mod tests {
         }
     }
 
-    /// A subject that is empty, too long, or readable only in part is no name.
+    /// A subject that is empty, too long, or only partly readable yields no principal name.
     #[test]
     fn subjects_without_a_name() {
         let extra = der(0x30, &[der(0x06, NAMES[0].0), der(0x0c, b"a"), der(0x0c, b"b")].concat());

@@ -1,8 +1,8 @@
-//! Files on their way to a socket, among the bytes that hyper writes.
+//! Sends file ranges with `sendfile` as part of a response that hyper writes.
 //!
-//! Hyper writes only bytes. So the body gives it placeholders: slices of one region of memory that has no other use,
-//! each as long as the part of a file that it stands for. That part goes into a queue. The socket compares addresses:
-//! where hyper writes a slice of the region, the socket sends the front of the queue.
+//! Hyper can write only bytes from memory. The response body therefore gives hyper placeholders: slices of a dedicated
+//! memory region, each as long as the file range that it represents. The range itself goes into a queue. The socket
+//! recognizes a placeholder by its address, and sends the range at the front of the queue instead.
 //!
 //! ```text
 //!   hyper writes     [head 1][······ 1 MiB ······][··· 300 KiB ···][head 2]
@@ -10,8 +10,8 @@
 //!   sent             [head 1][  bytes of file a  ][bytes of b     ][head 2]
 //! ```
 //!
-//! Both are in the same order, because the body queues a part when hyper takes its slice. If the length of a slice and
-//! its part ever differ, the connection is closed. The bytes of the region are never sent.
+//! Placeholders and ranges stay in the same order, because the body queues a range when hyper takes its placeholder. If
+//! their lengths ever differ, the connection is closed. The region's own bytes are never sent.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -26,17 +26,18 @@ use tidegate_cluster::{FileRange, FileRanges};
 /// The longest part of a file that is sent at once, and read ahead from a slow disk.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The region of placeholders. It is never read, written or freed.
+/// The memory behind placeholders, the dummy slices that hyper is given in place of file data. Only its addresses
+/// matter, so it is never read, written or freed.
 static REGION: LazyLock<&'static [u8]> = LazyLock::new(|| &*Box::leak(vec![0; PIECE_BYTES].into_boxed_slice()));
 
 fn is_placeholder(slice: &[u8]) -> bool {
     REGION.as_ptr_range().contains(&slice.as_ptr())
 }
 
-/// A part of a file in the queue. Tests use bytes in memory.
+/// A file range that is queued for `sendfile`. This is a trait so that tests can use bytes in memory instead.
 pub(crate) trait QueuedRange: Clone {
     fn bytes(&self) -> u64;
-    /// Removes bytes from the front.
+    /// Advances the start of the range by `bytes`.
     fn skip(&mut self, bytes: u64);
 }
 
@@ -50,8 +51,8 @@ impl QueuedRange for FileRange {
     }
 }
 
-/// The files of one connection that are not sent yet. Hyper takes the next part of a body only when its buffer has
-/// room, so the queue stays short.
+/// The file ranges that a connection has yet to send. The queue stays short, because hyper takes the next part of a
+/// body only when its buffer has room.
 #[derive(Debug)]
 pub(crate) struct SendfileQueue<R = FileRange> {
     ranges: Mutex<VecDeque<R>>,
@@ -63,12 +64,12 @@ impl<R> Default for SendfileQueue<R> {
     }
 }
 
-/// What to send next.
+/// What the socket writes next: bytes from memory, or a file range.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next<R> {
-    /// This number of slices, as they are.
+    /// Send this many of hyper's buffers unchanged, because they contain real data.
     Slices(usize),
-    /// A part of a file in place of the first slice.
+    /// Send this file range instead of hyper's first buffer, which is only a placeholder.
     File(R),
 }
 
@@ -77,17 +78,17 @@ impl<R: QueuedRange> SendfileQueue<R> {
         self.ranges.lock()
     }
 
-    /// Queues a range of at most [`PIECE_BYTES`]. Returns its placeholder.
+    /// Queues a file range of at most [`PIECE_BYTES`]. Returns a dummy slice of the same length to give to hyper.
     fn push(&self, range: R) -> Bytes {
         let placeholder = &REGION[..usize::try_from(range.bytes()).unwrap_or(usize::MAX)];
         self.ranges().push_back(range);
         Bytes::from_static(placeholder)
     }
 
-    /// Finds out how to send the first of `slices`.
+    /// Determines whether the first of `slices` is real data, or a placeholder to replace with a file range.
     ///
     /// # Errors
-    /// The first slice is a placeholder, and the queue's front has another length.
+    /// The first slice is a placeholder whose length differs from the first queued range.
     pub(super) fn next(&self, slices: &[IoSlice<'_>]) -> io::Result<Next<R>> {
         let is_placed = |slice: &IoSlice<'_>| !slice.is_empty() && is_placeholder(slice);
         let first = slices.iter().find(|slice| !slice.is_empty());
@@ -100,7 +101,7 @@ impl<R: QueuedRange> SendfileQueue<R> {
         }
     }
 
-    /// Removes bytes that were sent from the front.
+    /// Advances the queue of file ranges past `bytes` that were sent.
     pub(super) fn sent(&self, bytes: u64) {
         let mut ranges = self.ranges();
         if let Some(front) = ranges.front_mut() {
@@ -111,6 +112,8 @@ impl<R: QueuedRange> SendfileQueue<R> {
         }
     }
 
+    /// Checks that all queued file ranges have been sent.
+    ///
     /// # Errors
     /// A file in the queue is not sent yet.
     pub(super) fn check_empty(&self) -> io::Result<()> {
@@ -119,11 +122,11 @@ impl<R: QueuedRange> SendfileQueue<R> {
 }
 
 fn mismatch() -> io::Error {
-    tracing::error!("what was to be sent and what was to be written do not agree; the connection is closed");
-    io::Error::new(io::ErrorKind::InvalidData, "what was to be sent and what was to be written do not agree")
+    tracing::error!("the queued file ranges do not match their placeholders; the connection is closed");
+    io::Error::new(io::ErrorKind::InvalidData, "the queued file ranges do not match their placeholders")
 }
 
-/// A body of stored batches: it queues their files and gives hyper the placeholders.
+/// A response body that queues log file ranges for `sendfile`, and gives hyper dummy slices of the same length.
 #[derive(Debug)]
 pub(crate) struct PlaceholderBody {
     pieces: Pieces,

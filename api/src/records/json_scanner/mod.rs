@@ -18,7 +18,7 @@ pub(crate) enum ScanError {
     Malformed {
         /// Byte position in the text.
         at: usize,
-        /// What is wrong. It never quotes the text.
+        /// A description of the syntax error, which never quotes the input.
         reason: &'static str,
     },
     /// A value is nested deeper than allowed.
@@ -29,7 +29,7 @@ pub(crate) enum ScanError {
 }
 
 impl ScanError {
-    /// What is wrong, as a clause.
+    /// Describes the error, for use within a longer message.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Malformed { reason, .. } => reason,
@@ -59,7 +59,7 @@ pub(crate) struct Scanner<'a> {
     text: &'a str,
     at: usize,
     depth_max: usize,
-    /// The opening brackets of the containers around the current position, within the value that is skipped.
+    /// The stack of unclosed `{` and `[` brackets in the value that is being skipped.
     open: Vec<u8>,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
-    /// Runs `read` on the inside of a container, which may be nested one level less.
+    /// Runs `read` inside an object or array, with the depth limit reduced by one.
     pub(crate) fn inside<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, ScanError>) -> Result<T, ScanError> {
         if self.depth_max == 0 {
             return Err(ScanError::TooDeep { at: self.at });
@@ -126,7 +126,7 @@ impl<'a> Scanner<'a> {
 
     /// Checks that only white space is left.
     pub(crate) fn end(&mut self) -> Result<(), ScanError> {
-        if self.peek().is_some() { self.wrong("something follows after the end of the JSON value") } else { Ok(()) }
+        if self.peek().is_some() { self.wrong("unexpected data after the end of the JSON value") } else { Ok(()) }
     }
 
     /// Skips the `{` of an object. [`Scanner::next_field`] returns its fields.
@@ -286,7 +286,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Skips a closing bracket. Returns true, because the container is then a whole value.
+    /// Consumes a closing bracket. Always returns true, which tells the caller that a complete value was read.
     fn pop(&mut self) -> bool {
         self.open.pop();
         self.at += 1;

@@ -1,4 +1,4 @@
-//! Strings in JSON.
+//! The JSON scanner's string handling: finds the end of a string, and decodes escapes and base64.
 
 use std::borrow::Cow;
 
@@ -20,8 +20,8 @@ impl<'a> Scanner<'a> {
                 Ok(Cow::Borrowed(&self.text[start..end]))
             }
             Some(b'\\') => self.escaped_string(start).map(Cow::Owned),
-            Some(_) => self.wrong("a control character stands in a string"),
-            None => self.wrong("a string does not end"),
+            Some(_) => self.wrong("unescaped control character in a string"),
+            None => self.wrong("unterminated string"),
         }
     }
 
@@ -35,8 +35,8 @@ impl<'a> Scanner<'a> {
                     return Ok(out);
                 }
                 Some(b'\\') => out.push(self.escape()?),
-                Some(_) => return self.wrong("a control character stands in a string"),
-                None => return self.wrong("a string does not end"),
+                Some(_) => return self.wrong("unescaped control character in a string"),
+                None => return self.wrong("unterminated string"),
             }
             let run = self.at;
             self.at = plain_end(self.text.as_bytes(), run);
@@ -57,7 +57,7 @@ impl<'a> Scanner<'a> {
             Some(b'r') => '\r',
             Some(b't') => '\t',
             Some(b'u') => return self.unicode_escape(),
-            _ => return self.wrong("an unknown escape stands in a string"),
+            _ => return self.wrong("invalid escape sequence in a string"),
         };
         self.at += 2;
         Ok(plain)
@@ -70,7 +70,7 @@ impl<'a> Scanner<'a> {
             return Ok(c);
         }
         // A JSON value may have lone surrogates, because its text is kept. Keys and texts are UTF-8, which has none.
-        let lone = "a lone surrogate stands in a string that is kept as UTF-8";
+        let lone = "a lone surrogate is not allowed in a string that is stored as UTF-8";
         if !(0xd800..0xdc00).contains(&unit) || !self.text[self.at..].starts_with("\\u") {
             return self.wrong(lone);
         }
@@ -97,7 +97,7 @@ impl<'a> Scanner<'a> {
         STANDARD.decode(text.as_bytes()).or_else(|_| self.wrong("the string is not base64"))
     }
 
-    /// Skips a string. Its escapes must be valid; surrogates may be alone.
+    /// Skips a string. Its escapes must be valid, but lone surrogates are allowed.
     #[inline(always)]
     pub(super) fn skip_string(&mut self) -> Result<(), ScanError> {
         let bytes = self.text.as_bytes();
@@ -113,22 +113,22 @@ impl<'a> Scanner<'a> {
                     self.hex_escape()?;
                 }
                 (Some(b'\\'), Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't')) => self.at += 2,
-                (Some(b'\\'), _) => return self.wrong("an unknown escape stands in a string"),
-                (Some(_), _) => return self.wrong("a control character stands in a string"),
-                (None, _) => return self.wrong("a string does not end"),
+                (Some(b'\\'), _) => return self.wrong("invalid escape sequence in a string"),
+                (Some(_), _) => return self.wrong("unescaped control character in a string"),
+                (None, _) => return self.wrong("unterminated string"),
             }
         }
     }
 }
 
-/// Whether a byte of a string does not stand for itself.
+/// Whether a byte is a quote, a backslash or a control character.
 const fn is_special(byte: u8) -> bool {
     byte < 0x20 || byte == b'"' || byte == b'\\'
 }
 
-/// The index of the first special byte in `word`.
+/// The index of the first quote, backslash or control character in `word`.
 ///
-/// The test is "has less" of Sean Anderson's Bit Twiddling Hacks. It can be wrong only after the first special byte.
+/// This uses "has less" from Sean Anderson's Bit Twiddling Hacks, which has false positives only after the first match.
 fn first_special(word: [u8; 8]) -> Option<usize> {
     let all = |byte| u64::from_le_bytes([byte; 8]);
     let word = u64::from_le_bytes(word);
@@ -148,7 +148,7 @@ pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
     start + short.unwrap_or_else(|| plain_length(rest))
 }
 
-/// The index of the first special byte in the whole words of `bytes`.
+/// Finds the first quote, backslash or control character, 8 bytes at a time. A shorter remainder is not searched.
 #[inline(always)]
 fn special_in_words(bytes: &[u8]) -> Option<usize> {
     for (index, word) in bytes.as_chunks().0.iter().enumerate() {
@@ -159,7 +159,7 @@ fn special_in_words(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// The number of bytes before the first special one.
+/// The number of bytes before the first quote, backslash or control character.
 #[inline(never)]
 fn plain_length(bytes: &[u8]) -> usize {
     // A block is tested without a branch, which compiles to vector instructions.

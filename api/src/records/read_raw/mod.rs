@@ -1,4 +1,4 @@
-//! Records whose values are the body of a request. The rest of a record is in headers.
+//! Builds a record from a raw request: the body is the value, and HTTP headers supply the other fields.
 //!
 //! | header | meaning |
 //! |---|---|
@@ -32,56 +32,56 @@ const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
 const TIMESTAMP: HeaderName = HeaderName::from_static("record-timestamp");
 const PARTITION: HeaderName = HeaderName::from_static("record-partition");
 const HEADER_PREFIX: &str = "record-header-";
-/// The start of all these names.
+/// The common prefix of the `Record-` headers.
 const PREFIX: &str = "record-";
 
-/// What the headers of a request say about its records. That is one record, unless the body is a batch of events.
+/// The record fields taken from HTTP headers. They describe one record, unless the body is a batch of CloudEvents.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RawRecord<'a> {
     key: Option<Cow<'a, [u8]>>,
     timestamp: Option<i64>,
     /// The partition, if the request names one.
     pub(crate) partition: Option<PartitionIndex>,
-    /// How the request contains CloudEvents, if it does.
+    /// The CloudEvents content mode; `None` if the request is not a CloudEvent.
     mode: Option<ContentMode>,
     content_type: Option<ContentType<'a>>,
     headers: Vec<Header<'a>>,
-    /// The number of `headers` that `keep_headers` has added, at the front.
+    /// How many leading entries of `headers` are HTTP headers that were copied because of the `keep_headers` parameter.
     kept: usize,
-    /// The record headers with the attributes of an event in binary mode.
+    /// The attributes of a binary-mode CloudEvent, as record headers.
     attributes: Vec<(String, String)>,
 }
 
-/// A value, and what is known of its record from the body.
+/// A record's value, with the other fields that come from the body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RawValue<'a> {
     encoding: Encoding,
     value: &'a [u8],
-    /// The key of a structured event.
+    /// The record key from the `partitionkey` attribute, if the body is a CloudEvent in JSON.
     key: Option<Cow<'a, str>>,
 }
 
 impl<'a> RawValue<'a> {
-    /// An event of a batch.
+    /// Creates the record value for one event in a batch of CloudEvents.
     pub(crate) fn of_event(event: &'a str, key: Option<Cow<'a, str>>) -> Self {
         Self { encoding: Encoding::Json, value: event.as_bytes(), key }
     }
 }
 
 impl<'a> RawRecord<'a> {
-    /// Reads the headers of a request. `partition` is the query parameter.
+    /// Parses a record's fields from the HTTP request headers. `partition` comes from the query string.
     ///
     /// # Errors
     /// 400 `malformed-header`; 415 `unsupported-media-type` for batches of events that cannot be split.
     pub(crate) fn read(headers: &'a HeaderMap, partition: Option<u32>, kept: &KeptHeaders) -> Result<Self, ApiError> {
-        // Each lookup hashes its name. One pass finds out whether they are needed.
+        // Each header lookup hashes a name, so first scan once to see whether any lookup is needed.
         let is_described = headers.keys().any(|name| name.as_str().starts_with(PREFIX));
         let stated = |name: HeaderName| if is_described { only(headers, &name) } else { Ok(None) };
         let of_header = stated(PARTITION)?.map(|text| number::<u32>(&PARTITION, text)).transpose()?;
         if let (Some(of_query), Some(of_header)) = (partition, of_header)
             && of_query != of_header
         {
-            return Err(ApiError::malformed_header(PARTITION.as_str(), "the parameter 'partition' names another one"));
+            return Err(ApiError::malformed_header(PARTITION.as_str(), "conflicts with the parameter 'partition'"));
         }
         let content_type = ContentType::read(headers)?;
         let mode = ContentMode::of(content_type.as_ref().map(|stated| &*stated.essence), headers)?;
@@ -106,7 +106,7 @@ impl<'a> RawRecord<'a> {
         self.mode.is_some()
     }
 
-    /// Whether the body contains any number of records.
+    /// Whether the body is a batch of CloudEvents.
     pub(crate) fn is_batch(&self) -> bool {
         self.mode == Some(ContentMode::Batched)
     }
@@ -125,8 +125,8 @@ impl<'a> RawRecord<'a> {
             number(self.partition.map(|partition| partition.get().into())),
             Cow::Borrowed(self.content_type.as_ref().map_or(&b""[..], |stated| stated.text.as_bytes())),
         ];
-        // Some clients change the order of headers with different names. The order of equal names is kept. Kept headers
-        // do not count: a webhook that is delivered again has another time and signature.
+        // Sort by name, because some clients reorder headers; equal names keep their order. Headers from `keep_headers`
+        // are excluded, because a redelivered webhook has a new time and signature.
         let mut headers: Vec<_> =
             self.headers.iter().skip(self.kept).copied().chain(self.attribute_headers()).collect();
         headers.sort_by_key(|header| header.name);
@@ -135,7 +135,7 @@ impl<'a> RawRecord<'a> {
         fields
     }
 
-    /// The value of a request that is no batch: the whole body.
+    /// Returns the whole body as the value of a single record.
     ///
     /// # Errors
     /// 422 `record-rejected` if the content type is JSON and the body is not, and for an invalid event.
@@ -146,7 +146,7 @@ impl<'a> RawRecord<'a> {
                 (Encoding::Json, read_event(text, json_depth, "")?)
             }
             Some(ContentMode::OtherFormat) => (Encoding::Bytes, None),
-            // SDKs send a text as data without quotes, although its type is JSON, and no data as an empty body.
+            // SDKs send string data unquoted even if its type is JSON, and send an empty body if there is no data.
             Some(ContentMode::Binary) => {
                 (self.encoding(body, json_depth).unwrap_or_else(|_| encoding_of_text(body)), None)
             }
@@ -155,11 +155,10 @@ impl<'a> RawRecord<'a> {
         Ok(RawValue { encoding, value: body, key })
     }
 
-    /// The form in which readers get a value of the request's content type. Returns what is wrong with a value that is
-    /// to be JSON.
+    /// Derives the value's encoding from the content type. Fails if the type is JSON and the body is not.
     fn encoding(&self, body: &[u8], json_depth: usize) -> Result<Encoding, &'static str> {
         match &self.content_type {
-            // A structured event without a type has JSON as its data, and some SDKs send the same data so.
+            // In structured mode, data without a type is JSON. Some SDKs assume the same in binary mode.
             None if self.mode == Some(ContentMode::Binary) => check_json(body, json_depth).map(|_| Encoding::Json),
             None => Ok(Encoding::Bytes),
             Some(stated) if is_json(&stated.essence) => check_json(body, json_depth).map(|_| Encoding::Json),
@@ -168,7 +167,7 @@ impl<'a> RawRecord<'a> {
         }
     }
 
-    /// The headers of a record with such a value, `content-type` first.
+    /// The record headers for `value`, with `content-type` first.
     pub(crate) fn headers(&self, value: &RawValue<'_>) -> Vec<Header<'_>> {
         let content_type = match &self.content_type {
             Some(_) if self.is_batch() => Some(EVENT_JSON),
@@ -190,7 +189,7 @@ impl<'a> RawRecord<'a> {
         self.attributes.iter().map(|(name, value)| Header { name, value: Some(value.as_bytes()) })
     }
 
-    /// The record to be produced. An event without another key has its partition key.
+    /// The record to produce. If the request gives no key, a CloudEvent's `partitionkey` is used.
     pub(crate) fn as_new<'p>(&'p self, value: &'p RawValue<'_>, headers: &'p [Header<'p>]) -> NewRecord<'p> {
         let of_attribute = || event_headers::find(&self.attributes, PARTITION_KEY).filter(|key| !key.is_empty());
         let of_event = || value.key.as_deref().or_else(of_attribute).map(str::as_bytes);
@@ -208,16 +207,16 @@ fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>
         return Ok(None);
     };
     if values.next().is_some() {
-        return Err(ApiError::malformed_header(name.as_str(), "it stands more than once"));
+        return Err(ApiError::malformed_header(name.as_str(), "must not appear more than once"));
     }
     ascii(name.as_str(), value).map(Some)
 }
 
 /// The value of a header. It must be visible ASCII, because servers disagree on the meaning of other bytes.
 fn ascii<'a>(name: &str, value: &'a HeaderValue) -> Result<&'a str, ApiError> {
-    value.to_str().map_err(|_| {
-        ApiError::malformed_header(name, "only visible ASCII can be sent so; use base64 or the JSON envelope")
-    })
+    value
+        .to_str()
+        .map_err(|_| ApiError::malformed_header(name, "must be visible ASCII; use base64 or the JSON envelope"))
 }
 
 fn number<N: std::str::FromStr>(name: &HeaderName, text: &str) -> Result<N, ApiError> {
@@ -229,7 +228,7 @@ fn number<N: std::str::FromStr>(name: &HeaderName, text: &str) -> Result<N, ApiE
 fn key<'a>(plain: Option<&'a str>, base64: Option<&str>) -> Result<Option<Cow<'a, [u8]>>, ApiError> {
     match (plain, base64) {
         (Some(_), Some(_)) => {
-            Err(ApiError::malformed_header(KEY_BASE64.as_str(), "a record has at most one of record-key and this"))
+            Err(ApiError::malformed_header(KEY_BASE64.as_str(), "cannot be combined with record-key"))
         }
         (Some(key), None) => Ok(Some(Cow::Borrowed(key.as_bytes()))),
         (None, Some(key)) => {
@@ -242,7 +241,7 @@ fn key<'a>(plain: Option<&'a str>, base64: Option<&str>) -> Result<Option<Cow<'a
     }
 }
 
-/// The headers of the record that the client names.
+/// Collects the record headers that the client sets with `Record-Header-<name>` or selects with `keep_headers`.
 fn record_headers<'a>(headers: &'a HeaderMap, kept: &KeptHeaders) -> Result<Vec<Header<'a>>, ApiError> {
     let mut found: Vec<_> = kept.of(headers).collect();
     for (name, value) in headers {
@@ -258,14 +257,14 @@ fn record_headers<'a>(headers: &'a HeaderMap, kept: &KeptHeaders) -> Result<Vec<
 /// The content type of a request.
 #[derive(Debug, PartialEq, Eq)]
 struct ContentType<'a> {
-    /// As it was sent.
+    /// The `Content-Type` header exactly as it was sent.
     text: &'a str,
-    /// In lower case, without parameters.
+    /// The media type in lower case, without parameters such as `charset`.
     essence: Cow<'a, str>,
 }
 
 impl<'a> ContentType<'a> {
-    /// `None` if the request has none, or the one that curl adds by itself.
+    /// Parses `Content-Type`. Returns `None` if it is absent, or is only the default that curl adds.
     fn read(headers: &'a HeaderMap) -> Result<Option<Self>, ApiError> {
         let Some(text) = only(headers, &CONTENT_TYPE)? else {
             return Ok(None);
@@ -277,7 +276,7 @@ impl<'a> ContentType<'a> {
         Ok((!says_nothing).then_some(Self { text, essence }))
     }
 
-    /// Whether it says more than the type that readers get for values of this encoding.
+    /// Whether the content type is more specific than the default type for `encoding`.
     fn says_more(&self, encoding: Encoding) -> bool {
         let implied = match encoding {
             Encoding::Json => "application/json",
@@ -298,7 +297,7 @@ fn encoding_of_text(body: &[u8]) -> Encoding {
     if std::str::from_utf8(body).is_ok() { Encoding::Text } else { Encoding::Bytes }
 }
 
-/// Checks a stored value that is marked as JSON. Returns what is wrong with it.
+/// Checks that a record's value is valid JSON if its stored encoding says so. The error describes the defect.
 pub(crate) fn check_stored_value(record: &Record<'_>, depth_max: usize) -> Result<(), &'static str> {
     match (record.encoding, record.value) {
         (Encoding::Json, Some(value)) => check_json(value, depth_max).map(|_| ()),
@@ -308,12 +307,12 @@ pub(crate) fn check_stored_value(record: &Record<'_>, depth_max: usize) -> Resul
 
 /// Checks that `body` is one JSON text, and returns it. The error says what is wrong.
 fn check_json(body: &[u8], depth_max: usize) -> Result<&str, &'static str> {
-    let text = std::str::from_utf8(body).map_err(|_| "the value is to be JSON and is no UTF-8")?;
+    let text = std::str::from_utf8(body).map_err(|_| "a JSON value must be valid UTF-8")?;
     check(text, depth_max).map_err(|error| error.reason()).map(|()| text)
 }
 
 fn not_json(reason: &'static str) -> ApiError {
-    let detail = format!("the body is to be JSON, by its content type, and is not: {reason}");
+    let detail = format!("the content type is JSON, but the body is not valid JSON: {reason}");
     let error = json!({"pointer": "", "code": "not-json", "detail": detail});
     ApiError::new(ErrorCode::RecordRejected, detail).with("errors", vec![error])
 }

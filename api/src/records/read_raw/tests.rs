@@ -140,8 +140,7 @@ fn headers_are_read() {
     assert_eq!((raw.key.as_deref(), raw.headers(&value).len(), raw.partition), (Some(&b"\xff"[..]), 0, None));
 }
 
-/// A retry repeats all that is stored. It may change the order of headers with different names, but not that of equal
-/// names.
+/// A retry must match everything that is stored. It may reorder headers, except headers with the same name.
 #[test]
 fn retries_are_compared() {
     let fields = |list: &[(&'static str, &[u8])]| {

@@ -1,7 +1,7 @@
-//! Producing stored batches: a producer's own, or copies from another log, as for a restore.
+//! The route that produces record batches: either a producer's own, or copies from another log, as in a restore.
 //!
-//! Copies keep their offsets. They are written only if the partition's log ends at the expected offset. After the first
-//! write the log ends later, so a repeated request is refused with 409 `offset-mismatch`.
+//! Copies keep their offsets, and are written only if the partition's log ends at the expected offset. A successful
+//! write moves the log end, so a retry is rejected with 409 `offset-mismatch`.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -29,25 +29,25 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_batches))
 }
 
-/// The acknowledgement, producer ids and offsets of stored batches.
+/// The query parameters of `produceBatches`.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct ProduceBatchesQuery {
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
-    /// write, `none` at once.
+    /// When to respond: `all` (default) once the records have the topic's configured durability, `leader` once the
+    /// leader has written them, `none` immediately.
     #[param(inline, nullable = false)]
     acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
-    /// Whether the batches keep their producer ids: `keep` (default) for batches that the producer numbers itself,
+    /// Whether the batches keep their producer ids: `keep` (default) if the producer assigns its own sequence numbers,
     /// `drop` for copies of batches that were written elsewhere.
     #[param(inline, nullable = false)]
     producers: Option<Producers>,
-    /// The batches are copies that keep their offsets and timestamps, for example in a restore. If the partition's log
-    /// does not end at this offset, nothing is written, and the response is 409 `offset-mismatch`. Offsets that no
-    /// batch covers stay without records. Producer ids are dropped.
+    /// Writes the batches as copies that keep their offsets and timestamps, for example in a restore. If the
+    /// partition's log does not end at this offset, nothing is written and the response is 409 `offset-mismatch`.
+    /// Offsets that no batch covers remain empty. Producer ids are dropped.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }
@@ -56,20 +56,23 @@ pub(crate) struct ProduceBatchesQuery {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Producers {
-    /// The ids are kept: they identify the sender of the request.
+    /// Keep the batches' producer ids, because the client is that producer.
     #[default]
     Keep,
-    /// The ids are removed: they identify the sender of an earlier request.
+    /// Remove the batches' producer ids, because the batches are copies of another producer's writes.
     Drop,
 }
 
 /// Produce stored batches
 ///
-/// The body consists of record batches (version 2), one after the other, as `fetchBatches` returns them. All records
-/// are checked first. Then either all batches are written, with new offsets, or none. A batch with a producer id
-/// (`initProducer`), an epoch and a base sequence must be alone in its request. Such a request can be repeated and is
-/// written only once. To copy fetched batches, use `producers=drop`. To keep their offsets too, use `expected_offset`.
-/// Markers and the batches of transactions are refused.
+/// The body is a sequence of record batches (version 2), as `fetchBatches` returns them. All records are validated
+/// first, and then either all batches are written, with new offsets, or none. Transaction markers and transactional
+/// batches are rejected.
+///
+/// A batch with a producer id (`initProducer`), an epoch and a base sequence must be the only batch in its request.
+/// Retrying such a request creates no duplicates.
+///
+/// To copy fetched batches, use `producers=drop`. To keep their offsets too, use `expected_offset`.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/batches", operation_id = "produceBatches", tag = "records",
     params(PartitionPath, ProduceBatchesQuery, KeyHeader),
@@ -90,7 +93,7 @@ async fn produce_batches(
     let (parts, body) = request.into_parts();
     let identity = read_identity(&parts.headers, RequestTarget::Batches, acks)?;
     if content_type(&parts.headers)?.as_deref() != Some(BATCHES) {
-        return Err(ApiError::new(ErrorCode::UnsupportedMediaType, format!("this path takes {BATCHES}"))
+        return Err(ApiError::new(ErrorCode::UnsupportedMediaType, format!("this path accepts {BATCHES}"))
             .with("supported", vec![BATCHES]));
     }
     let (body, _permit) = read_body(&state, &parts.headers, body).await?;
@@ -114,38 +117,40 @@ async fn produce_batches(
     let produced = produced.map_err(|error| produce_problem(error, Form::Record).with_retry_advice(retry_by))?;
     let receipt = produced.partitions.first().and_then(|partition| partition.receipt);
     let known = receipt.filter(|receipt| receipt.origin != DuplicateStatus::Forgotten);
-    let answer = BatchesResponse {
+    let response = BatchesResponse {
         base_offset: known.map(|receipt| receipt.base_offset.get()),
         last_offset: known.map(|receipt| receipt.last_offset.get()),
         durability: durability(acks, &produced),
     };
     let mut headers = IdempotencyHeaders::default();
     headers.add(&produced);
-    Ok((status(acks), headers.into_headers(), JsonBody(answer)).into_response())
+    Ok((status(acks), headers.into_headers(), JsonBody(response)).into_response())
 }
 
 impl ProduceBatchesQuery {
+    /// Determines from the query whether the batches keep their producer ids or their offsets.
+    ///
     /// # Errors
-    /// 400 `malformed-parameter` or `malformed-header` for what contradicts `expected_offset`; 422 `validation-failed`
-    /// if that is no offset.
+    /// 400 `malformed-parameter` or `malformed-header` for an option that conflicts with `expected_offset`; 422
+    /// `validation-failed` if `expected_offset` is out of range.
     fn kind(&self, has_identity: bool, acks: Acks) -> Result<BatchKind, ApiError> {
         let Some(expected) = self.expected_offset else {
             return Ok(BatchKind::Own { keeps_producers: self.producers.unwrap_or_default() == Producers::Keep });
         };
         if self.producers == Some(Producers::Keep) {
-            return Err(ApiError::malformed_parameter("producers", "with 'expected_offset' producer ids are dropped"));
+            return Err(ApiError::malformed_parameter("producers", "cannot be 'keep' with 'expected_offset'"));
         }
         if acks == Acks::None {
             return Err(ApiError::malformed_parameter(
                 "acks",
-                "with 'none' nobody learns whether the log ends at 'expected_offset'",
+                "cannot be 'none' with 'expected_offset', because a mismatch could not be reported",
             ));
         }
         if has_identity {
-            let detail = "'expected_offset' already makes the request safe to repeat: leave the key out";
+            let detail = "'expected_offset' already makes the request safe to retry; omit the Idempotency-Key header";
             return Err(ApiError::malformed_header(IDEMPOTENCY_KEY.as_str(), detail));
         }
-        let out_of_range = || ApiError::invalid("?expected_offset", "out-of-range", "offsets lie below 2^53");
+        let out_of_range = || ApiError::invalid("?expected_offset", "out-of-range", "offsets must be below 2^53");
         Ok(BatchKind::Copies { expected: Offset::new(expected).ok_or_else(out_of_range)? })
     }
 }

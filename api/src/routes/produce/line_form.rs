@@ -12,19 +12,19 @@ use crate::records::read_error::{ReadError, UnknownFields};
 use crate::records::read_json::JsonRecord;
 use crate::request::IgnoredFields;
 
-/// What each line is.
+/// How each line of the body is interpreted.
 #[derive(Debug)]
 pub(super) enum LineForm {
-    /// A record, as in `ProduceRequest.records`.
+    /// Each line is a whole JSON record, as in `ProduceRequest.records`.
     Record(UnknownFields),
-    /// The value of a record, as JSON.
+    /// Each line is a record's value, as JSON.
     Value(EventFields),
-    /// The value of a record, as text.
+    /// Each line is a record's value, as text.
     Text(EventFields),
 }
 
 impl LineForm {
-    /// Adds the record of a line.
+    /// Parses one line of the request body, and adds its record to `produce`.
     pub(super) fn read(&mut self, line: &[u8], produce: &mut Produce<'_>, json_depth: usize) -> Result<(), ApiError> {
         let form = self.problems();
         let refused = |error| produce_problem(error, form);
@@ -57,7 +57,8 @@ impl LineForm {
         Ok(())
     }
 
-    /// Adds what a retry must repeat besides the lines: the same lines in another form are other records.
+    /// Adds the line format to the fingerprint by which a retry is recognized, because the same lines in another format
+    /// produce different records.
     pub(super) fn add_content(&self, produce: &mut Produce<'_>) {
         let (Self::Value(fields) | Self::Text(fields)) = self else { return };
         if matches!(self, Self::Text(_)) {
@@ -66,12 +67,12 @@ impl LineForm {
         fields.content().into_iter().for_each(|field| produce.add_content(field));
     }
 
-    /// The form of the problems with its records.
+    /// How errors refer to records in this format.
     pub(super) fn problems(&self) -> Form {
         if matches!(self, Self::Value(_)) { Form::Values } else { Form::Record }
     }
 
-    /// Adds the number of the line, and a hint, to the problem with it.
+    /// Adds the line number and a hint to an error about a line.
     pub(super) fn at_line(&self, error: ApiError, number: u64, line: &[u8], topic: &str) -> ApiError {
         match self {
             Self::Value(_) => hints::on_value_line(error, number, line),

@@ -1,5 +1,5 @@
-//! Producing a stream of records as JSON, one on each line. [`write_lines`](super::write_lines) writes them as they
-//! arrive.
+//! The route that produces a stream of JSON records, one per line. [`write_lines`](super::write_lines) writes them as
+//! they arrive.
 
 use axum::extract::Request;
 use axum::http::HeaderMap;
@@ -23,7 +23,7 @@ use crate::request::{Handling, Query, TopicPath, content_type, is_json_lines};
 use crate::state::ApiState;
 
 const JSON_LINES: &str = "application/x-ndjson";
-/// The media type of lines that are values, not JSON records.
+/// The media type of a body in which each line is a plain text record value.
 const TEXT: &str = "text/plain";
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -40,9 +40,9 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 /// If a line is invalid or a write fails, the problem contains the number of written records (`committed_records`), the
 /// `line` at which to continue, and whether some of the following lines may have been written (`in_doubt`).
 ///
-/// With an `Idempotency-Key`, the client can send the whole body again instead: each piece of 1,000 lines is written
-/// only once. Such a stream is written in whole pieces, the last one after the complete body has arrived. It can last
-/// ten minutes at most, and no longer than half of `idempotency.window.ms`.
+/// With an `Idempotency-Key`, the client can instead resend the whole body without creating duplicates. Such a stream
+/// is written and deduplicated in pieces of 1,000 lines, and the last piece is written only when the body is complete.
+/// It can last at most ten minutes or half of `idempotency.window.ms`, whichever is shorter.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/records/stream", operation_id = "produceStream", tag = "records",
     params(TopicPath, ProduceQuery, KeyHeader),
@@ -79,7 +79,7 @@ fn is_text(headers: &HeaderMap) -> Result<bool, ApiError> {
         Some(essence) if essence == TEXT => Ok(true),
         Some(essence) if is_json_lines(&essence) => Ok(false),
         Some(_) => {
-            let detail = format!("this path takes {JSON_LINES} and {TEXT}");
+            let detail = format!("this path accepts {JSON_LINES} and {TEXT}");
             Err(ApiError::new(ErrorCode::UnsupportedMediaType, detail).with("supported", vec![JSON_LINES, TEXT]))
         }
     }

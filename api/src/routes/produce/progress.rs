@@ -1,4 +1,4 @@
-//! What a request that is written in pieces has written so far, and the response that reports it.
+//! Tracks how much of a streamed produce request has been written, and reports that in the response.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::produce::response::{StreamResponse, status};
 use crate::response::json::JsonBody;
 use crate::schemas::offsets::LastOffset;
 
-/// The pieces that are written.
+/// What a streamed produce request has written so far.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     headers: IdempotencyHeaders,
@@ -22,7 +22,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Counts a piece.
+    /// Adds the result of one successful write to the totals.
     pub(super) fn add(&mut self, response: &ProduceResponse) {
         self.headers.add(response);
         for PartitionResult { partition, receipt, .. } in &response.partitions {
@@ -32,13 +32,13 @@ impl Progress {
         self.committed += response.records.len() as u64;
     }
 
-    /// The response to a request that is written completely.
+    /// Builds the response once all records have been written.
     pub(super) fn respond(&self, acks: Acks) -> Response {
-        let answer = StreamResponse { committed_records: self.committed, last: self.last_offsets() };
-        (status(acks), self.headers.into_headers(), JsonBody(answer)).into_response()
+        let response = StreamResponse { committed_records: self.committed, last: self.last_offsets() };
+        (status(acks), self.headers.into_headers(), JsonBody(response)).into_response()
     }
 
-    /// The problem of a request that is not written completely.
+    /// Adds to `error` how much the request had written before it failed.
     pub(super) fn problem(&self, error: ApiError) -> ApiError {
         let last: Vec<serde_json::Value> =
             self.last_offsets().iter().filter_map(|last| serde_json::to_value(last).ok()).collect();

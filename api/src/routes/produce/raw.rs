@@ -1,4 +1,4 @@
-//! Producing the body of a request as it is: one value, a CloudEvent, or a batch of them.
+//! The route that stores a request body unchanged: as one value, one CloudEvent, or a batch of CloudEvents.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_raw))
 }
 
-/// The partition of the record, the headers to keep, and the acknowledgement that the request waits for.
+/// The query parameters of `produceRaw`, which stores the request body as one record.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -41,32 +41,34 @@ pub(crate) struct ProduceRawQuery {
     /// The partition. If it is absent, the key determines the partition.
     #[param(nullable = false)]
     pub(crate) partition: Option<u32>,
-    /// Names of request headers to store as headers of the record, with commas between them:
-    /// `X-GitHub-Event,X-Hub-Signature-256`. The record has them in lower case. Headers that the request does not have
-    /// are left out.
+    /// A comma-separated list of request headers to store as record headers, such as
+    /// `X-GitHub-Event,X-Hub-Signature-256`. Names are stored in lower case. Headers missing from the request are
+    /// skipped.
     #[param(nullable = false)]
     pub(super) keep_headers: Option<String>,
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
-    /// write, `none` at once.
+    /// When to respond: `all` (default) once the records have the topic's configured durability, `leader` once the
+    /// leader has written them, `none` immediately.
     #[param(inline, nullable = false)]
     pub(crate) acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     pub(super) timeout_ms: Option<u64>,
-    /// A condition, as in `produceToPartition`. It needs a partition.
+    /// Write only if the partition's records end at this offset, as in `produceToPartition`. Requires a partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expected_offset: Option<u64>,
-    /// Queues deliver the record after this time, in ms; at most the topic's `queue.hold.ms`. It becomes the header
-    /// `tg-deliver-at`. Other readers get the record at once.
+    /// How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is stored
+    /// as the header `tg-deliver-at`. Readers other than queues see the record immediately.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) delay_ms: Option<i64>,
-    /// In place of `delay_ms`: the due time, in ms since 1970-01-01 UTC.
+    /// An alternative to `delay_ms`: the time at which the record is due, in ms since 1970-01-01 UTC.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) deliver_at: Option<i64>,
-    /// Queues deliver the record only for this time from its due time on, in ms. It becomes `tg-expires-at`.
+    /// How long after its due time queues may still deliver the record, in ms. It is stored as the header
+    /// `tg-expires-at`.
     #[param(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(super) ttl_ms: Option<i64>,
-    /// For queues with the order `priority`; by default 4. The highest goes first. It becomes `tg-priority`.
+    /// The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default
+    /// is 4. It is stored as the header `tg-priority`.
     #[param(nullable = false, minimum = 0, maximum = 9)]
     pub(super) priority: Option<i64>,
 }
@@ -107,7 +109,7 @@ pub(crate) async fn produce_raw(
     produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await
 }
 
-/// Produces the body of a request, which its headers describe.
+/// Produces the request body as a record's value, with the record's other fields taken from the HTTP headers.
 pub(super) async fn produce_body(
     state: &ApiState,
     topic: &str,
@@ -135,7 +137,7 @@ pub(super) async fn produce_body(
     let work = Work::Bytes(body.len());
     let options = ProduceOptions {
         identity,
-        // Only a condition needs it here. The record names its partition itself.
+        // Needed here only for a conditional write, because the record carries its own partition.
         partition: expected_offset.and(record.partition),
         expected_offset,
         request_bytes: body.len(),
@@ -172,8 +174,8 @@ pub(super) async fn produce_body(
     Ok(if reads_events { without_body(response) } else { response })
 }
 
-/// Whether the client reads the response as another event. Knative says so with this header. It takes any other body
-/// for a failure, and sends the event again.
+/// Whether the client treats the response body as a reply event. Knative signals this with `Prefer: reply`; it treats
+/// any other body as a failure and resends the event.
 fn prefers_reply(headers: &HeaderMap) -> bool {
     let preferences = headers
         .get_all(PREFER)
@@ -192,7 +194,7 @@ fn without_body(response: Response) -> Response {
     Response::from_parts(parts, Body::empty())
 }
 
-/// Submits the body as one record, or as one for each event of a batch. Returns `None` if there is no event.
+/// Submits the body as one record, or a batch of CloudEvents as one record each. Returns `None` for an empty batch.
 fn submit(
     gateway: &Gateway,
     topic: &Topic,

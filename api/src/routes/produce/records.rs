@@ -1,4 +1,4 @@
-//! Producing records as JSON.
+//! The routes that produce JSON records to a topic or to one partition.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct ProduceQuery {
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
-    /// write, `none` at once.
+    /// When to respond: `all` (default) once the records have the topic's configured durability, `leader` once the
+    /// leader has written them, `none` immediately.
     #[param(inline, nullable = false)]
     pub(crate) acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
@@ -38,30 +38,30 @@ pub(crate) struct ProduceQuery {
     pub(crate) timeout_ms: Option<u64>,
 }
 
-/// The acknowledgement that a produce to one partition waits for, its timeout, and its condition.
+/// The query parameters of a produce request for one partition.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct ProduceToPartitionQuery {
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
-    /// write, `none` at once.
+    /// When to respond: `all` (default) once the records have the topic's configured durability, `leader` once the
+    /// leader has written them, `none` immediately.
     #[param(inline, nullable = false)]
     acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
-    /// The offset up to which the client has read the partition. If a record stands at or after it, or the log is
-    /// shorter, nothing is written, and the response is 409 `offset-mismatch`. While a transaction is open in the
-    /// partition, the response is 409 `transaction-conflict`.
+    /// Makes the write conditional: the offset up to which the client has read the partition. If there is a record at
+    /// or after this offset, or the log ends before it, nothing is written and the response is 409 `offset-mismatch`.
+    /// While a transaction is open in the partition, the response is 409 `transaction-conflict`.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }
 
 /// Produce records
 ///
-/// Writes all records, or none if one of them is invalid. Each record is written to its `partition` or, without one, to
-/// the partition that its key determines. Records with neither are written to the same partition. A request with an
-/// `Idempotency-Key` can be repeated and is written only once. Without a key, a repeated request is written again.
+/// Writes all records, or none if any is invalid. Each record goes to its `partition` or, if it has none, to the
+/// partition determined by its key. Records with neither all go to the same partition. Retries with the same
+/// `Idempotency-Key` create no duplicates. Without that header, a retry writes the records again.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/records", operation_id = "produceRecords", tag = "records",
     params(TopicPath, ProduceQuery, KeyHeader),
@@ -84,8 +84,8 @@ pub(crate) async fn produce_records(
 /// Produce records to a partition
 ///
 /// Like `produceRecords`, but with the partition in the path. With `Producer-Id`, `Producer-Epoch` and `Producer-Seq`,
-/// a producer can also repeat requests, and its records keep their order when several requests are in flight. Up to
-/// four requests that arrive too early are held for at most one second, until the missing ones arrive.
+/// retries create no duplicates, and records stay in order when several requests are in flight. Up to four requests
+/// that arrive out of order are buffered for at most one second while the earlier requests arrive.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "produceToPartition", tag = "records",
     params(PartitionPath, ProduceToPartitionQuery, KeyHeader, ProducerHeaders),

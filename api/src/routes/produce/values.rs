@@ -1,14 +1,15 @@
-//! Producing plain events: JSON values or lines of text that are records by themselves, as log shippers send them.
+//! The route that produces plain events as log shippers send them: each JSON value or line of text becomes a record.
 //!
 //! | media type | the body is |
 //! |---|---|
 //! | JSON | values one after the other; the elements of an array are records |
 //! | JSON lines, under any of its names | values one after the other; an array is one record |
 //! | `text/plain` | lines of text |
-//! | none, or one that clients add by themselves | JSON if it begins so ([`JsonStart`]), else lines of text |
+//! | none, or a client's default | JSON if it starts like JSON ([`JsonStart`]), else lines of text |
 //!
-//! With `key` or `timestamp`, text is JSON too. A body with a known length, and each JSON body, is checked completely
-//! before a record is written. Other lines are written as they arrive.
+//! With `key` or `timestamp`, a text body is parsed as JSON too. JSON bodies, bodies of known length, and requests with
+//! an idempotency key or `expected_offset` are fully validated before any record is written. Other bodies are written
+//! line by line as they arrive.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -47,8 +48,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_values))
 }
 
-/// Where key and timestamp are in each value, the partition, the headers to keep, and the acknowledgement that the
-/// request waits for.
+/// The query parameters of `produceValues`.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -65,34 +65,33 @@ struct ProduceValuesQuery {
     /// The partition of all records. If it is absent, the keys determine the partitions.
     #[param(nullable = false)]
     partition: Option<u32>,
-    /// Names of request headers to store as headers of each record, with commas between them:
-    /// `X-Syslog-Host,X-Syslog-Program`. The records have them in lower case. Headers that the request does not have
-    /// are left out.
+    /// A comma-separated list of request headers to store as headers of each record, such as
+    /// `X-Syslog-Host,X-Syslog-Program`. Names are stored in lower case. Headers missing from the request are skipped.
     #[param(nullable = false)]
     keep_headers: Option<String>,
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
-    /// write, `none` at once.
+    /// When to respond: `all` (default) once the records have the topic's configured durability, `leader` once the
+    /// leader has written them, `none` immediately.
     #[param(inline, nullable = false)]
     acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
-    /// A condition, as in `produceToPartition`. It needs a partition.
+    /// Write only if the partition's records end at this offset, as in `produceToPartition`. Requires a partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }
 
 /// Produce plain events
 ///
-/// Each JSON value of the body is the value of a record, with its exact bytes: a single value, the elements of an
-/// array, or values one after the other. In an NDJSON type, an array is one record. With `Content-Type: text/plain`,
-/// each line is the text of a record. Without a content type, a body that begins like a JSON object or a list of them
-/// is JSON; any other is text. So log shippers need no template. CloudEvents are written and answered as by
+/// Stores each JSON value in the body, byte for byte, as the value of a record, so log shippers need no template. The
+/// body can be a single value, an array of values, or a sequence of values. With an NDJSON content type, an array is
+/// one record. With `Content-Type: text/plain`, each line is the text of a record. Without a content type, the body is
+/// JSON if it starts like a JSON object or a list of objects, and text otherwise. CloudEvents are handled as in
 /// `produceRaw`.
 ///
-/// A JSON body, and any body with a `Content-Length`, an `Idempotency-Key` or an `expected_offset`, is checked before
-/// it is written: after a 4xx response, nothing is written. Other lines are written as they arrive, as in
-/// `produceStream`. A repeated request with the same `Idempotency-Key` is written only once.
+/// A JSON body, and any body with a `Content-Length`, an `Idempotency-Key` or an `expected_offset`, is validated before
+/// it is written, so a 4xx response means that nothing was written. Other bodies are written line by line as they
+/// arrive, as in `produceStream`. Retries with the same `Idempotency-Key` create no duplicates.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/values", operation_id = "produceValues", tag = "records",
     params(TopicPath, ProduceValuesQuery, KeyHeader),
@@ -147,15 +146,17 @@ fn is_cloud_event(headers: &HeaderMap) -> bool {
     headers.contains_key("ce-specversion") || content_type.is_some_and(|start| start.eq_ignore_ascii_case(MEDIA_TYPES))
 }
 
-/// How a body arrives.
+/// A produce request's body, either fully received or still streaming.
 enum ReceivedBody {
-    /// It has arrived completely.
+    /// The whole body has arrived.
     Whole(BodyLayout, Bytes, BodyMemory),
-    /// Its lines are still arriving.
+    /// The body's lines are still arriving.
     Lines(BodyLayout, Box<BodyLines>),
 }
 
-/// Reads the whole body, or its beginning if its lines are written as they arrive.
+/// Reads the whole body if the request has a `Content-Length`, an idempotency key or `expected_offset`, or if the body
+/// is declared as JSON or detected as a JSON array. For any other body, returns a reader that yields lines as they
+/// arrive.
 async fn read(
     state: &ApiState,
     parts: &Parts,
@@ -171,8 +172,8 @@ async fn read(
         None if is_json || !fields.is_empty() => BodyLayout::Json,
         None => BodyLayout::Text,
     };
-    // Under a key, the records must not depend on how the body is sent: a proxy may add or remove its length.
-    // A condition applies to one append.
+    // With an idempotency key, the result must not depend on `Content-Length`, which a proxy may add or remove. A
+    // conditional write must be a single append.
     let is_one_piece = !options.identity.is_none() || options.expected_offset.is_some();
     if stated == Some(BodyLayout::Json) || is_one_piece || parts.headers.contains_key(CONTENT_LENGTH) {
         let (text, permit) = read_body(state, &parts.headers, body).await.map_err(|error| match error.code() {
@@ -199,7 +200,7 @@ async fn read(
     Ok(ReceivedBody::Lines(layout(first.is_some()), Box::new(lines)))
 }
 
-/// What the body consists of, by its media type; `None` if the type does not say it.
+/// The body's layout according to its media type; `None` if the type does not specify one.
 fn stated_layout(headers: &HeaderMap) -> Result<Option<BodyLayout>, ApiError> {
     let Some(essence) = content_type(headers)? else { return Ok(None) };
     match essence.as_str() {
@@ -209,7 +210,7 @@ fn stated_layout(headers: &HeaderMap) -> Result<Option<BodyLayout>, ApiError> {
         essence if is_json_lines(essence) => Ok(Some(BodyLayout::JsonLines)),
         essence if is_json(essence) || essence.ends_with("+json-seq") => Ok(Some(BodyLayout::Json)),
         _ => {
-            let detail = format!("this path takes {}", SUPPORTED.join(", "));
+            let detail = format!("this path accepts {}", SUPPORTED.join(", "));
             Err(ApiError::new(ErrorCode::UnsupportedMediaType, detail).with("supported", SUPPORTED.to_vec()))
         }
     }

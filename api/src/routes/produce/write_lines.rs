@@ -1,20 +1,20 @@
 //! Writes the lines of a body as they arrive, each as a record.
 //!
-//! A body may last for days. It is cut into pieces of up to 1,000 lines. The pieces are written one after the other,
-//! each completely or not at all. If a stream fails, **all lines before `line` are written**, and no later line is,
-//! unless `in_doubt` says that some may be. So a client can continue at `line`. `side_effects` is about the whole body,
-//! as everywhere: it is `none` only if no line is written.
+//! A body may last for days. It is split into pieces of up to 1,000 lines, which are written in order, each completely
+//! or not at all. If a stream fails, **all lines before the error's `line` are written**, and no later line is, unless
+//! `in_doubt` says that some may be. A client can therefore resume at `line`. As always, `side_effects` refers to the
+//! whole body: it is `none` only if no line was written.
 //!
 //! | | without an `Idempotency-Key` | with one |
 //! |---|---|---|
-//! | a piece ends | behind the last complete line that has arrived | after 1,000 lines, or at the body's proper end |
+//! | a piece ends | after the last complete line that has arrived | after 1,000 lines, or at the body's proper end |
 //! | if the connection breaks | all complete lines are written | the incomplete piece is not written |
 //! | the client may pause | as long as it is reachable | as with any body |
 //! | the stream may last | without limit | up to ten minutes |
 //!
-//! With a key, the pieces depend on the body alone: a repeated request is recognised piece by piece, and a shorter
-//! piece would be a different one. Producer headers are refused: they number the records of one partition, and the
-//! lines of a stream go to several.
+//! With a key, piece boundaries depend only on the body, because a retry is deduplicated piece by piece and a shorter
+//! piece would not match. Producer headers are rejected, because sequence numbers apply to one partition and a stream's
+//! lines go to several.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,26 +38,28 @@ use crate::produce::submit::AckOptions;
 use crate::request::{BodyLines, Lines, SplitRule, is_utf16, without_bom};
 use crate::state::ApiState;
 
-/// Lines of a piece. After a failure, it is unknown of at most one piece whether it was written.
+/// The maximum number of lines that a streamed produce request writes at a time. After a failure, at most this many
+/// have an unknown outcome.
 const PIECE_LINES: usize = 1_000;
-/// Bytes of a piece, and of the lines that are read while it is written.
+/// The maximum bytes of a stream's lines in one write, and the maximum that is read ahead during that write.
 const PIECE_BYTES: usize = 1 << 20;
-/// How long a piece is retried while its partitions have no room.
+/// How long a streamed produce request retries a write while the partitions are overloaded.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
 const ROOM_WAIT_STEP: Duration = Duration::from_millis(20);
-/// How long a request with a key may last.
+/// The maximum duration of a stream with an idempotency key.
 const DURATION_MAX: Duration = Duration::from_secs(600);
 
-/// What becomes of the lines of a body.
+/// Where and how the lines of a body are written.
 pub(super) struct LineStream {
     pub(super) topic: Arc<Topic>,
-    /// The options of each piece.
+    /// The produce options for each of the stream's writes.
     pub(super) options: ProduceOptions,
     pub(super) waiting: AckOptions,
     pub(super) form: LineForm,
 }
 
-/// A reader of the lines of a body. With an `Idempotency-Key`, they are read in pieces that depend on the body alone.
+/// Creates the line reader for a streamed body. With an `Idempotency-Key`, lines are grouped into writes regardless of
+/// when they arrive, so that a retry makes the same writes.
 pub(super) fn read_lines(
     state: &ApiState,
     parts: &Parts,
@@ -78,8 +80,8 @@ pub(crate) async fn write_lines(
     let LineStream { topic, mut options, waiting, form } = stream;
     let is_live = options.identity.is_none();
     if is_live {
-        // Records without a key have one partition, so that they keep the order of the lines. With an
-        // `Idempotency-Key`, each piece has its own.
+        // Records without a key all go to one partition, so that they stay in line order. With an `Idempotency-Key`,
+        // the partition is chosen for each piece.
         options.keyless_partition = Some(state.gateway()?.keyless_partition(&topic));
     }
     let quiet =
@@ -87,14 +89,14 @@ pub(crate) async fn write_lines(
     let answer =
         OpenStream { state, topic, options, waiting, form, progress: Progress::default(), _quiet: quiet }.answer(lines);
     if is_live && parts.version == Version::HTTP_2 {
-        // HTTP/2 drops the call when the client disconnects. A separate task still writes the complete lines that have
-        // arrived.
+        // HTTP/2 cancels the handler when the client disconnects. A separate task still writes the complete lines that
+        // have arrived.
         return tasks::run(answer).await.unwrap_or_else(|error| Err(ApiError::fault(ErrorCode::Internal, error)));
     }
     answer.await
 }
 
-/// A stream that is being read.
+/// The state of a streamed produce request in progress.
 struct OpenStream {
     state: ApiState,
     topic: Arc<Topic>,
@@ -105,14 +107,14 @@ struct OpenStream {
     _quiet: Option<IdleAllowed>,
 }
 
-/// Why a stream ended early.
+/// Why a streamed produce request ended before all its lines were written.
 struct Stopped {
     /// The first line that is not written, counted from 1.
     line: u64,
     error: ApiError,
 }
 
-/// The first line of a piece that cannot be written, by its index.
+/// The first line that could not be written in a group of lines: its index and its error.
 struct BadLine {
     index: usize,
     error: ApiError,
@@ -148,7 +150,7 @@ impl OpenStream {
         }
     }
 
-    /// Writes the lines of a piece up to the first one that cannot be written.
+    /// Produces a group of lines as records, stopping at the first line that cannot be written.
     async fn write_piece(&mut self, gateway: &Gateway, piece: &Lines) -> Result<(), Stopped> {
         let mut end = piece.lines.len();
         let mut failure = None;
@@ -156,8 +158,8 @@ impl OpenStream {
         while end > 0 {
             match self.write_lines(gateway, &piece.lines[..end], piece.first_line).await {
                 Ok(()) => break,
-                // Other requests are refused at once and sent again. The lines of a stream have already arrived, and
-                // their client slows down while they wait.
+                // Other requests are rejected immediately and retried by the client. A stream's lines have already
+                // arrived, so they wait here, which also slows the client down.
                 Err(bad) if is_for_room(&bad.error) && begun.elapsed() < ROOM_WAIT_MAX => {
                     tokio::time::sleep(ROOM_WAIT_STEP).await
                 }
@@ -171,7 +173,7 @@ impl OpenStream {
         failure.map_or(Ok(()), |error| Err(Stopped { line: piece.first_line + end as u64, error }))
     }
 
-    /// Writes all lines or, unless the write fails in between, none.
+    /// Produces the lines in one write. If any is invalid, none is written, but the write itself can fail partway.
     async fn write_lines(&mut self, gateway: &Gateway, lines: &[Bytes], first_line: u64) -> Result<(), BadLine> {
         let request_bytes = lines.iter().map(Bytes::len).sum();
         let options = ProduceOptions {
@@ -208,8 +210,9 @@ impl OpenStream {
         }
     }
 
-    /// Reads lines. With an `Idempotency-Key`, lines that break a rule of the topic do not end this: an earlier request
-    /// may have written them before the rule existed. The first of them is returned.
+    /// Parses lines into a produce. With an `Idempotency-Key`, parsing continues past lines that violate the topic's
+    /// rules, because an earlier attempt may have written them before the rule existed. The first such line is
+    /// returned.
     fn read_lines<'g>(
         &mut self,
         gateway: &'g Gateway,
@@ -225,7 +228,7 @@ impl OpenStream {
             let number = first_line + index as u64;
             let text = if number == 1 { without_bom(line) } else { line };
             let read = if number == 1 && is_utf16(text) {
-                Err(ApiError::malformed_body("it is UTF-16"))
+                Err(ApiError::malformed_body("the body is UTF-16; send UTF-8"))
             } else {
                 self.form.read(text, &mut produce, self.state.limits().json_depth)
             };
@@ -251,13 +254,13 @@ impl OpenStream {
     }
 }
 
-/// Whether nothing was written because the node had no memory for it. That may change soon.
+/// Whether the write failed with `overloaded` and wrote nothing, so that it can safely be retried after a short wait.
 fn is_for_room(error: &ApiError) -> bool {
     error.code() == ErrorCode::Overloaded && error.side_effects() == SideEffects::None
 }
 
-/// How long a stream may last, if it has a limit. With a key, the limit is half of the time for which a key is
-/// remembered: if the stream is sent again at the same speed, each piece still meets its first copy.
+/// The maximum duration of a streamed produce, if any. With an idempotency key it is at most half the deduplication
+/// window, so that a retry at the same speed repeats each write while the original is still remembered.
 fn longest(has_key: bool, config: &TopicConfig) -> Option<Duration> {
     let window = Duration::from_millis(config.key_window_ms.unsigned_abs());
     has_key.then(|| DURATION_MAX.min(window / 2))
@@ -273,7 +276,7 @@ async fn over(ends: Option<(Instant, Duration)>) -> Duration {
 fn too_long(longest: Duration) -> ApiError {
     let why = if longest < DURATION_MAX { ", half of idempotency.window.ms" } else { "" };
     let detail =
-        format!("under a key a stream goes on for at most {longest:?}{why}: go on at `line`, under another key");
+        format!("a stream with an Idempotency-Key can last at most {longest:?}{why}: resume at `line` with a new key");
     ApiError::new(ErrorCode::RequestTimeout, detail)
 }
 
@@ -281,8 +284,7 @@ fn too_long(longest: Duration) -> ApiError {
 mod tests {
     use super::*;
 
-    /// A stream with a key ends early enough that it can be sent again at the same speed while its pieces are
-    /// remembered.
+    /// A stream with an idempotency key is short enough that a retry at the same speed is still deduplicated.
     #[test]
     fn a_stream_can_be_sent_again_within_the_window() {
         let of_window = |key_window_ms| TopicConfig { key_window_ms, ..TopicConfig::default() };

@@ -17,10 +17,10 @@ use crate::records::read_values::Values;
 use crate::request::is_utf16;
 use crate::state::ApiState;
 
-/// Records of one body. In memory, a small record takes more than in the body.
+/// The maximum number of records in one body, because small records take more space in memory than in the body.
 const RECORDS_MAX: usize = 1_000_000;
 
-/// What a body consists of.
+/// The format of a request body, which determines how it is split into records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BodyLayout {
     /// JSON values. The elements of an array are records.
@@ -31,18 +31,18 @@ pub(crate) enum BodyLayout {
     Text,
 }
 
-/// A whole body.
+/// A fully received request body of JSON values or text lines, each of which becomes a record.
 pub(super) struct ValueBody {
     pub(super) text: Bytes,
     pub(super) layout: BodyLayout,
     pub(super) fields: EventFields,
 }
 
-/// A body whose records are queued.
+/// A request whose records have been submitted to their partitions and await acknowledgement.
 struct Submitted {
     pending: PendingProduce,
-    /// The problem with the first record that breaks a rule of the topic, unless an earlier request has written the
-    /// body.
+    /// The error for the first record that violates the topic's rules. It is not reported if an earlier attempt already
+    /// wrote the body.
     refused: Option<ApiError>,
 }
 
@@ -70,7 +70,8 @@ pub(crate) async fn write_values(
     Ok(progress.respond(waiting.acks))
 }
 
-/// The problem of a produce. `refused` says more about a record that breaks a rule.
+/// The error for a failed produce. If an invalid record caused the failure, the more detailed error in `refused` is
+/// preferred.
 fn problem(error: ProduceError, refused: Option<ApiError>) -> ApiError {
     refused.filter(|refused| refused.code() == error.code()).unwrap_or_else(|| produce_problem(error, Form::Values))
 }
@@ -85,7 +86,7 @@ impl ValueBody {
         json_depth: usize,
     ) -> Result<Option<Submitted>, ApiError> {
         let mut values = match self.layout {
-            BodyLayout::Text if is_utf16(&self.text) => return Err(ApiError::malformed_body("it is UTF-16")),
+            BodyLayout::Text if is_utf16(&self.text) => return Err(ApiError::malformed_body("send UTF-8, not UTF-16")),
             BodyLayout::Text => Values::of_text(&self.text),
             layout => Values::of_json(utf8(&self.text)?, &self.fields, layout == BodyLayout::Json, json_depth),
         };
@@ -94,7 +95,7 @@ impl ValueBody {
         let options =
             ProduceOptions { divisible_records: Some(RECORDS_MAX), request_bytes: self.text.len(), ..options };
         let mut produce = gateway.produce(topic, options)?;
-        // The same values in another layout, or with another key, timestamp or partition are other records.
+        // For deduplication, a different layout, key, timestamp or partition makes this a different request.
         produce.add_content(&self.text);
         produce.add_content(format!("{:?} {partition:?}", self.layout).as_bytes());
         self.fields.content().into_iter().for_each(|field| produce.add_content(field));
@@ -129,7 +130,7 @@ impl ValueBody {
         hints::on_values(read_problem(error, text, Form::Values, json_depth), text)
     }
 
-    /// The problem with the record `index` at the position `start`.
+    /// Builds the error for the rejected record number `index`, which starts at byte `start` of the body.
     fn refused(&self, error: ProduceError, index: usize, start: usize) -> ApiError {
         let line = 1 + memchr::memchr_iter(b'\n', &self.text[..start]).count();
         let problem = produce_problem(error, Form::Values).with("index", index).with("line", line);

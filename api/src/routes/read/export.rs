@@ -1,4 +1,4 @@
-//! Downloading the result of a search as one file of any size.
+//! The routes that download the result of a search as one NDJSON or CSV file of any size.
 
 use axum::body::Body;
 use axum::http::Version;
@@ -25,15 +25,15 @@ use crate::search::layout::{CSV_HEADER, Layout};
 use crate::search::{Conditions, Order, Search, Stop};
 use crate::state::ApiState;
 
-/// A page unpacks a batch of each partition again, so it is large. Its bytes limit it first, unless the records are
-/// tiny.
+/// The maximum number of records that an export reads at a time. It is large because every read decompresses one batch
+/// of each partition again. The byte limit is reached first unless the records are tiny.
 const PAGE_RECORDS: usize = 50_000;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(export_ndjson)).routes(routes!(export_csv))
 }
 
-/// Records, one in each line or row.
+/// The exported records, one per NDJSON line or CSV row.
 #[derive(ToSchema)]
 #[schema(value_type = String)]
 struct ExportedRecords(#[expect(dead_code, reason = "it is a schema")] String);
@@ -51,7 +51,7 @@ with_filter_fields! {
         /// Only these partitions, such as `0,4-7`.
         #[param(nullable = false)]
         partitions: Option<String>,
-        /// Only the partition that the node chooses for `key`, as in `searchTopic`.
+        /// Export only from the partition that `key` maps to, as in `searchTopic`.
         #[param(nullable = false, default = false)]
         key_partition_only: Option<bool>,
         /// Only records with at least this offset.
@@ -72,9 +72,9 @@ with_filter_fields! {
 
 /// Export records as NDJSON
 ///
-/// Returns all matching records that exist when the request begins, each in one line and in the shape of
-/// `fetchRecords`. Line breaks between the tokens of a JSON value become spaces. If the export fails after its first
-/// bytes, the node breaks the transfer off, so that the client gets an error.
+/// Returns all matching records that exist when the request starts, one per line, in the same format as `fetchRecords`.
+/// Line breaks between the tokens of a JSON value become spaces. If the export fails after the response has started,
+/// the node aborts the transfer so that the client sees an error.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/export.ndjson", operation_id = "exportNdjson", tag = "records", params(TopicPath, ExportQuery),
     responses((status = 200, description = "The records", body = ExportedRecords, content_type = "application/x-ndjson"))
@@ -90,9 +90,9 @@ async fn export_ndjson(
 
 /// Export records as CSV
 ///
-/// As `exportNdjson`, for spreadsheets. The columns are `partition`, `offset`, `timestamp`, `key`, `value` and
-/// `headers`. Bytes that are not UTF-8 are written as `base64:…`. A text that a spreadsheet would run as a formula gets
-/// an apostrophe before it.
+/// Like `exportNdjson`, but for spreadsheets. The columns are `partition`, `offset`, `timestamp`, `key`, `value` and
+/// `headers`. Bytes that are not UTF-8 are written as `base64:…`. Text that a spreadsheet would run as a formula is
+/// prefixed with an apostrophe.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/export.csv", operation_id = "exportCsv", tag = "records", params(TopicPath, ExportQuery),
     responses((status = 200, description = "The records", body = ExportedRecords, content_type = "text/csv"))
@@ -107,7 +107,7 @@ async fn export(state: ApiState, path: TopicPath, query: ExportQuery, layout: La
         Layout::Json { .. } | Layout::Lines(_) => ("application/x-ndjson", "ndjson", &b""[..]),
     };
     let mut search = query.open(&state, &path).await?;
-    // The first page precedes the head, so that its failure is a problem.
+    // Read the first page before sending the response head, so that a failure can still return an error status.
     let (first, stop) = next_page(&state, &mut search, layout).await?;
     let later = stream::try_unfold((state, search, stop), move |(state, mut search, stop)| async move {
         if stop == Stop::End {
@@ -122,8 +122,8 @@ async fn export(state: ApiState, path: TopicPath, query: ExportQuery, layout: La
         .into_response())
 }
 
-/// The whole page counts among the messages to slow clients, so that stalled downloads cannot take the memory of
-/// requests.
+/// Reads the next page. It counts against the memory limit for outgoing messages, so that stalled downloads cannot use
+/// up the memory for requests.
 async fn next_page(state: &ApiState, search: &mut Search, layout: Layout) -> Result<(Bytes, Stop), ApiError> {
     let caller = state.gateway()?;
     let page = search.page(layout).await?;

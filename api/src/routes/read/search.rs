@@ -1,4 +1,4 @@
-//! Searching a topic: a page of matching records from all partitions, and the offsets that remain to be searched.
+//! The search route. It returns a page of matching records from all partitions, and the offset ranges still to search.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -37,12 +37,12 @@ with_filter_fields! {
         /// Which records come first: the `oldest` (the default) or the `newest`.
         #[schema(value_type = Option<String>, nullable = false, pattern = "^(oldest|newest)$")]
         order: Option<Order>,
-        /// The partitions and their offsets. The default is all. To continue a search, send the `ranges` of its last
-        /// answer.
+        /// The partitions and offset ranges to search; by default the whole topic. To continue a search, send the
+        /// `ranges` from its last response.
         #[schema(nullable = false, max_items = 10_000)]
         ranges: Option<Vec<SearchRange>>,
-        /// Whether only the partition that the node chooses for `key` is searched. The search then misses records whose
-        /// producer chose the partition, and records from before partitions were added.
+        /// Whether to search only the partition that `key` maps to. The search then misses records whose producer chose
+        /// the partition, and records written before partitions were added.
         #[schema(nullable = false, default = false)]
         key_partition_only: Option<bool>,
         /// Only records with at least this timestamp, in ms since 1970-01-01 UTC.
@@ -52,13 +52,14 @@ with_filter_fields! {
         #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         to_timestamp: Option<i64>,
         ..FilterFields,
-        /// Maximum number of records in the answer. It also ends after 4 MiB.
+        /// Maximum number of records in the response. The response also ends after 4 MiB.
         #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 100)]
         max_records: Option<u32>,
-        /// A record whose key, value and headers are larger is returned as `omitted`. The default is no limit.
+        /// A record whose key, value and headers exceed this many bytes is returned as a stub with the field `omitted`.
+        /// The default is no limit.
         #[schema(nullable = false)]
         max_record_bytes: Option<u32>,
-        /// The shape of the values, as in `fetchRecords`.
+        /// How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`.
         #[schema(value_type = Option<String>, nullable = false, pattern = "^(auto|json|text|base64)$")]
         encoding: Option<ValueShape>,
         /// `read_committed` (the default) or `read_uncommitted`, as in `fetchRecords`.
@@ -73,10 +74,10 @@ with_filter_fields! {
 pub(super) struct SearchRange {
     /// The partition.
     pub(super) partition: u32,
-    /// The first offset. The default is the earliest.
+    /// The first offset to search. The default is the earliest.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) from_offset: Option<u64>,
-    /// The offset after the last one. The default is the end of the readable records.
+    /// The offset at which the search ends (exclusive). The default is the end of the readable records.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) to_offset: Option<u64>,
 }
@@ -88,19 +89,20 @@ pub(super) struct SearchRange {
     "scanned_records": 958, "filter_errors": 0, "stopped_by": "limit", "ranges": [{"partition": 0, "from_offset": 0, "to_offset": 1042}]
 }))]
 struct SearchPage {
-    /// The records. Those of a partition are ordered by offset. The partitions are merged by timestamp.
+    /// The records, in offset order within each partition. Partitions are merged by timestamp.
     #[schema(value_type = Vec<FetchedRecord>)]
     records: [u8; 0],
-    /// The number of records that this answer covers, matching or not.
+    /// The number of records that this response covers, whether or not they match.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     scanned_records: u64,
-    /// The number of those for which `filter` had no result. They do not match.
+    /// The number of records for which evaluating `filter` caused an error. They count as not matching.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     filter_errors: u64,
-    /// `end` if all offsets are searched, `limit` if the answer is full, or `budget` if its time is over.
+    /// Why the search stopped: `end` if all offsets were searched, `limit` if the response is full, or `budget` if the
+    /// time limit was reached.
     #[schema(value_type = String)]
     stopped_by: &'static str,
-    /// The offsets that are not searched yet. Empty at the `end`.
+    /// The offset ranges still to search. Empty if `stopped_by` is `end`.
     ranges: Vec<UnsearchedRange>,
     /// The partition of `key`. Present with `key_partition_only`.
     #[schema(nullable = false)]
@@ -114,19 +116,19 @@ struct SearchPage {
 struct UnsearchedRange {
     /// The partition.
     partition: u32,
-    /// The first offset.
+    /// The first offset that remains to be searched.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     from_offset: u64,
-    /// The offset after the last one.
+    /// The end of the range that remains to be searched (exclusive).
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     to_offset: u64,
 }
 
 /// Search a topic
 ///
-/// Returns matching records of all partitions, the oldest or the newest first. An answer takes about 250 ms at most, so
-/// it can be empty although later records match. Repeat the request with the answer's `ranges` until `stopped_by` is
-/// `end`. Records that are written after the first request are not searched.
+/// Returns matching records from all partitions, oldest or newest first. Each request searches for at most about 250
+/// ms, so a response can be empty even though later records match. Repeat the request with the response's `ranges`
+/// until `stopped_by` is `end`. Records written after the first request are not searched.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/search", operation_id = "searchTopic", tag = "records", params(TopicPath),
     request_body(content = SearchTopic, content_type = "application/json"),
@@ -182,7 +184,7 @@ async fn search_topic(
     Ok((body.ignored, counted_body::response(headers, json, page.permit)).into_response())
 }
 
-/// The partition of `key`, if the search is limited to it. `place` is as in `FilterFields::compile`.
+/// The partition that `key` maps to, if the search is limited to it. `place` prefixes the field's name in errors.
 ///
 /// # Errors
 /// 422 `validation-failed` without a key.
@@ -199,7 +201,7 @@ pub(super) fn key_partition(
     }
 }
 
-/// The offsets to search: those in `given`, or all; only in one partition if `only` names it.
+/// The offset ranges to search: `given`, or else the whole topic. `only` restricts them to one partition.
 ///
 /// # Errors
 /// 422 `validation-failed` if a partition is given twice.
@@ -212,7 +214,7 @@ pub(super) fn choose_ranges(
     let given = given.unwrap_or_else(|| (0..topic.partition_count()).map(whole).collect());
     let mut seen = BTreeSet::new();
     if let Some(index) = given.iter().position(|range| !seen.insert(range.partition)) {
-        return Err(ApiError::invalid(format!("/ranges/{index}"), "duplicate", "ranges has each partition once"));
+        return Err(ApiError::invalid(format!("/ranges/{index}"), "duplicate", "ranges lists a partition twice"));
     }
     let offset = |offset| Offset::new(offset).unwrap_or(Offset::MAX);
     let range = |it: SearchRange| {

@@ -1,7 +1,7 @@
-//! Following a topic in one long response: server-sent events, or one line of JSON for each frame.
+//! The route that streams a topic in one long-running response, as server-sent events or NDJSON.
 //!
-//! Sizes, heartbeats and the answer of a stopping node suit clients with default settings
-//! (`docs/decisions/live-streams.md`).
+//! Event sizes, keep-alive messages and the response during shutdown are chosen to work with the default settings of
+//! clients (`docs/decisions/cursors-and-streams.md`).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -41,9 +41,10 @@ use crate::state::ApiState;
 
 const EVENT_BYTES_DEFAULT: usize = 60_000;
 const HEARTBEAT: Duration = Duration::from_secs(3);
-/// Some clients count comments as part of the next event. After so many, a blank line ends that event.
+/// The number of keep-alive comments after which a server-sent events stream sends a blank line. Without it, some
+/// clients would count all the comments as part of the next event.
 const COMMENTS_MAX: u32 = 1_000;
-/// TCP is the flow control: hyper asks for a frame only when it can write.
+/// Unlimited flow control credit. HTTP streams rely on TCP instead, as hyper asks for a frame only when it can write.
 const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -57,49 +58,49 @@ enum Syntax {
     Ndjson,
 }
 
-/// Frames, each as the data of an unnamed event, or as a line.
+/// A stream of frames. Each is the data of an unnamed server-sent event, or one line of NDJSON.
 #[derive(ToSchema)]
 #[schema(value_type = String)]
 struct FrameStream(#[expect(dead_code, reason = "it is a schema")] String);
 
 with_filter_fields! {
     param;
-    /// What to follow.
+    /// The query parameters of a live stream.
     #[derive(Debug, Default, Deserialize, IntoParams)]
     #[into_params(parameter_in = Query)]
     #[serde(default)]
     struct FollowQuery {
-        /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key
+        /// Start at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key
         /// (`state`).
         #[param(nullable = false, inline)]
         at: Option<NamedStart>,
-        /// Begin after the frame that had this cursor.
+        /// Start after the frame that had this cursor.
         #[param(nullable = false)]
         cursor: Option<String>,
-        /// Begin at this offset in each partition.
+        /// Start at this offset in each partition.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         offset: Option<u64>,
-        /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+        /// Start at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         timestamp: Option<i64>,
-        /// Begin this number of records before the end of each partition.
+        /// Start this many records before the end of each partition.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         tail: Option<u64>,
-        /// Only these partitions, such as `0,4-7`. The default is all, also those that are added later. Events hold 256
-        /// partitions.
+        /// Only these partitions, such as `0,4-7`. The default is all, including partitions added later. Server-sent
+        /// events support at most 256 partitions.
         #[param(nullable = false)]
         partitions: Option<String>,
         /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
         #[param(nullable = false, inline)]
         format: Option<Syntax>,
-        /// With `false`, the response ends after `caught_up`.
+        /// Whether to keep streaming new records. With `false`, the response ends after the `caught_up` frame.
         #[param(nullable = false, default = true)]
         follow: Option<bool>,
-        /// The size of an event (default 60,000) or of a line (default 4 MiB). A record that does not fit is sent as
-        /// `omitted`.
+        /// The maximum size in bytes of an event (default 60,000) or an NDJSON line (default 4 MiB). A record that does
+        /// not fit is sent as `omitted`.
         #[param(nullable = false, minimum = 32_768, maximum = 4_194_304)]
         max_event_bytes: Option<usize>,
-        /// The shape of the values, as in `fetchRecords`.
+        /// How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`.
         #[param(nullable = false, inline)]
         encoding: Option<ValueShape>,
         ..FilterFields,
@@ -108,12 +109,12 @@ with_filter_fields! {
 
 /// Follow a topic
 ///
-/// Sends the records of a topic as they are written. Each event or line is a frame: a JSON object whose `op` is `ok`,
-/// `records`, `caught_up`, `gap`, `ping`, `reconnect` or `error`. To continue after a frame, send its `cursor`. It is
-/// also the id of the event, and `Last-Event-ID` takes precedence over the position in the query.
+/// Streams a topic's records as they are written. Each event or line is a frame: a JSON object whose `op` is `ok`,
+/// `records`, `caught_up`, `gap`, `ping`, `reconnect` or `error`. To resume after a frame, send its `cursor`. The
+/// cursor is also the event's id, and `Last-Event-ID` takes precedence over the position in the query.
 ///
-/// Clients of server-sent events give up after an error status. So with `Accept: text/event-stream`, each retryable
-/// error becomes a 200 with only `retry:` and the code as a comment.
+/// Server-sent events clients do not reconnect after an error status. With `Accept: text/event-stream`, a retryable
+/// error is therefore returned as a 200 that contains only `retry:` and the error code as a comment.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/stream", operation_id = "followTopic", tag = "live",
     params(TopicPath, FollowQuery, ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event")),
@@ -215,7 +216,7 @@ impl FollowQuery {
 /// 400 `malformed-parameter`.
 pub(super) fn read_partitions(text: Option<&str>) -> Result<Option<BTreeSet<u32>>, ApiError> {
     let malformed = || {
-        ApiError::malformed_parameter("partitions", "it lists numbers and ranges, such as 0,4-7, each partition once")
+        ApiError::malformed_parameter("partitions", "must list numbers and ranges, such as 0,4-7, without duplicates")
     };
     text.map(|text| parse_partitions(text).ok_or_else(malformed)).transpose()
 }
@@ -234,7 +235,7 @@ fn parse_partitions(text: &str) -> Option<BTreeSet<u32>> {
 
 /// The body of the response.
 struct StreamBody {
-    /// `None` after the last frame.
+    /// The subscription that supplies the frames; `None` after the last frame.
     feed: Option<Feed>,
     permissions: PermissionsWatch,
     gateway: Gateway,
@@ -285,7 +286,8 @@ impl StreamBody {
         self.wrap(frames::encode(frame, false), "").into()
     }
 
-    /// The event or line of a frame. The id comes last, so that no client takes it from an event that was cut off.
+    /// Formats a JSON frame as a server-sent event or an NDJSON line. The event id comes last, so that a client never
+    /// resumes after an event that it received only in part.
     fn wrap(&self, mut json: Vec<u8>, cursor: &str) -> Vec<u8> {
         json.push(b'\n');
         match (self.is_event, cursor) {

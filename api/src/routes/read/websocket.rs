@@ -38,14 +38,14 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Open a WebSocket
 ///
-/// One socket carries subscriptions, members of groups, produces and transactions.
+/// One socket can carry subscriptions, consumer group members, produce requests and transactions.
 ///
 /// The subprotocol is `tidegate.v1.json` (the default; text messages) or `tidegate.v1.bin` (binary messages: the length
 /// of the frame in 4 bytes, big-endian, the frame, and record batches). The first frame is `hello`. `/asyncapi.json`
 /// describes the frames.
 ///
-/// On a node that needs credentials, a browser offers the subprotocol `bearer.TOKEN` beside one of the two, or sends
-/// `token` in `hello`.
+/// If the node requires credentials, a browser offers the subprotocol `bearer.TOKEN` in addition to one of these two,
+/// or sends `token` in `hello`.
 #[utoipa::path(
     get, path = "/v1/ws", operation_id = "openSocket", tag = "live",
     responses((status = 101, description = "The connection is a WebSocket from now on"))
@@ -63,7 +63,7 @@ async fn open_socket(
     if protocol.is_none() && tokens(headers, &SEC_WEBSOCKET_PROTOCOL).next().is_some() {
         return Err(ApiError::malformed_header(
             SEC_WEBSOCKET_PROTOCOL.as_str(),
-            format_args!("it offers neither {JSON} nor {BINARY}"),
+            format_args!("must offer {JSON} or {BINARY}"),
         ));
     }
     let id = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
@@ -79,8 +79,8 @@ fn tokens<'h>(headers: &'h HeaderMap, name: &HeaderName) -> impl Iterator<Item =
     lists.flat_map(|list| list.split(',')).map(str::trim).filter(|token| !token.is_empty())
 }
 
-/// Checks the request, and runs `serve` in a task once the response is sent. The connection keeps its place within the
-/// node's limits.
+/// Validates the handshake, and runs `serve` in a task once the response is sent. The upgraded connection still counts
+/// against the node's limits.
 fn upgrade<F: Future<Output = ()> + Send>(
     state: &ApiState,
     mut request: Request,
@@ -97,7 +97,8 @@ fn upgrade<F: Future<Output = ()> + Send>(
         }
     }
     let key = request.headers().get(SEC_WEBSOCKET_KEY).filter(|key| key.len() == 24);
-    let key = key.ok_or_else(|| ApiError::malformed_header(SEC_WEBSOCKET_KEY.as_str(), "it is 16 bytes as base64"))?;
+    let key =
+        key.ok_or_else(|| ApiError::malformed_header(SEC_WEBSOCKET_KEY.as_str(), "must be 16 bytes in base64"))?;
     let accept = derive_accept_key(key.as_bytes());
     let upgrade = hyper::upgrade::on(&mut request);
     let gateway = state.node()?.clone();

@@ -1,4 +1,4 @@
-//! The accounts of a backup: when they are saved, and when they are restored.
+//! Saves a cluster's accounts (users, keys, ACLs and quotas) in a backup, and restores them.
 
 use std::path::PathBuf;
 
@@ -13,13 +13,13 @@ use super::manifest::{AccountsFile, Backup};
 use super::retry::RetryLimit;
 use super::seal::Key;
 
-/// What happens to the accounts.
+/// Options for backing up and restoring accounts.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccountOptions {
-    /// A file with the key that encrypts users, keys, ACLs and quotas in the backup
+    /// File containing the encryption key for the backup's accounts (users, keys, ACLs and quotas)
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     key_file: Option<PathBuf>,
-    /// Leave out users, keys, ACLs and quotas
+    /// Skip the accounts (users, keys, ACLs and quotas)
     #[arg(long, conflicts_with = "key_file")]
     pub(super) without_accounts: bool,
 }
@@ -35,7 +35,7 @@ pub(super) async fn is_open(client: &Client, retry: RetryLimit<'_>) -> Result<bo
     Ok(retry.call(async || client.whoami().await).await?.method == "none")
 }
 
-/// Encrypts the accounts into a new file of the folder.
+/// Encrypts the accounts (users, keys, ACLs and quotas), and writes them to a new file in the backup directory.
 pub(super) fn save(
     export: &AccountExport,
     key: &Key,
@@ -43,8 +43,9 @@ pub(super) fn save(
     backup: &Backup,
 ) -> Result<AccountsFile, Failure> {
     let sealed = serde_json::to_vec(export).ok().and_then(|content| key.seal(content));
-    let sealed = sealed
-        .ok_or_else(|| Failure::Local("the accounts cannot be encrypted: the system has no random bytes".to_owned()))?;
+    let sealed = sealed.ok_or_else(|| {
+        Failure::Local("the accounts cannot be encrypted: the random number generator failed".to_owned())
+    })?;
 
     let xxh3 = folder.write_accounts(&sealed)?;
     Ok(AccountsFile { cluster_id: backup.cluster_id.clone(), saved_at: backup.started_at.clone(), xxh3 })
@@ -60,12 +61,12 @@ pub(super) fn open(folder: &Folder, backup: &Backup, key: &Key) -> Result<Accoun
 
     let content = key
         .open(&mut sealed)
-        .ok_or_else(|| Failure::Local("the key is not that of the backup's accounts".to_owned()))?;
+        .ok_or_else(|| Failure::Local("the key does not decrypt the backup's accounts; check --key-file".to_owned()))?;
     serde_json::from_slice(content)
         .map_err(|_| Failure::Local("this program cannot read the backup's accounts".to_owned()))
 }
 
-/// Adds the accounts to a cluster, unless it has taken those of another backup.
+/// Imports the accounts into a cluster, unless the cluster has already imported accounts from another backup.
 pub(super) async fn restore(
     client: &Client,
     retry: RetryLimit<'_>,
@@ -76,7 +77,9 @@ pub(super) async fn restore(
     while next < export.entries.len() {
         next = match retry.call(async || client.import_accounts(export, next).await).await {
             Err(Failure::Client(error)) if was_imported_before(&error) => {
-                output.warning("not restored: the accounts, because this cluster has taken those of another backup");
+                output.warning(
+                    "not restored: the accounts, because this cluster already imported accounts from another backup",
+                );
                 return Ok(false);
             }
             imported => imported?,

@@ -1,12 +1,13 @@
-//! `backup create`: saves the offsets of groups and queues, fixes the ends of the logs, and copies the records below
-//! them.
+//! Implements `backup create`. A run saves the positions of groups and queues, then notes the end offset of each
+//! partition, and then copies the records below those offsets.
 //!
-//! In this order, no group is ahead of the backup. A group has also not passed a record whose results in another topic
-//! are missing.
+//! This order ensures that no group's offset is beyond the end of the backup. It also ensures that if a group has
+//! committed past a record, the results that it wrote to other topics for that record are in the backup.
 //!
-//! A copy ends at the last stable offset. The offsets of a transaction can be visible before its records, if a marker
-//! is still on its way or an older transaction is open. But the records are acknowledged before the commit. So the run
-//! waits until each last stable offset has reached the high watermark that the partition had after the groups.
+//! A copy ends at the last stable offset. Offsets committed in a transaction can become visible before the
+//! transaction's records do, if a marker is still pending or an older transaction is open. However, the records are
+//! always acknowledged before the commit. The run therefore notes each partition's high watermark after it has read the
+//! group offsets, and waits until the last stable offset has reached that point.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,25 +33,25 @@ use super::selection::{brokers, matching};
 use super::{groups, history, queues};
 use crate::invocation::Invocation;
 
-/// The pause between two looks at a topic with an open transaction.
+/// How often to poll a topic that has an open transaction.
 const OPEN_PAUSE: Duration = Duration::from_millis(100);
 
-/// The result for one topic.
+/// What `backup create` reports for one topic.
 #[derive(Debug, Serialize)]
 struct TopicResult {
     topic: String,
     partitions: usize,
-    /// Added by this run.
+    /// The number of records that this run of `backup create` added to the backup.
     new_records: u64,
     new_bytes: u64,
-    /// In the whole backup.
+    /// The total number of the topic's records in the backup, including records that earlier runs copied.
     records: u64,
     bytes: u64,
-    /// The groups with offsets in the topic.
+    /// The number of consumer groups with committed offsets in the topic.
     groups: usize,
 }
 
-/// A topic at the start of the run.
+/// A topic to back up, as the node described it when the backup run started.
 struct Source {
     description: TopicDescription,
     log_id: String,
@@ -61,12 +62,12 @@ struct Run<'r> {
     retry: RetryLimit<'r>,
     output: &'r Output,
     download: Download<'r>,
-    /// The offsets of groups by topic; `None` if they cannot be read.
+    /// The committed offsets of consumer groups, by topic; `None` if they could not be read from the cluster.
     groups: Option<BTreeMap<String, GroupOffsets>>,
-    /// `None` if they cannot be read.
+    /// The settings and state of the queues to back up; `None` if they could not be read from the cluster.
     queues: Option<queues::Queues>,
     default_replicas: u16,
-    /// What has failed without stopping the run.
+    /// The errors that left something out of the backup, but did not stop the backup run.
     failures: Vec<Failure>,
 }
 
@@ -120,7 +121,7 @@ pub(super) async fn run(
 
     let copied = run.topics(&sources).await;
     run.download.progress.end();
-    // The next run continues from here. If this fails too, the first failure is reported.
+    // Save the progress so that the next run can resume. If saving fails too, report the original failure.
     let copied = copied.inspect_err(|_| drop(run.download.save()))?;
     run.save_queues(&topics, &copied);
     run.download.backup.finished_at = Some(now());
@@ -139,14 +140,14 @@ pub(super) async fn run(
     last.map_or(Ok(()), Err)
 }
 
-/// A scheduled run may meet a new cluster before its restore. It must not replace the accounts and configs of the lost
-/// one.
+/// Rejects a run against a different cluster. After a cluster is lost, a scheduled backup may reach its replacement
+/// before the restore, and must not overwrite the lost cluster's accounts and configs.
 fn check_cluster(backup: &Backup, cluster_id: &str, sources: &[Source], path: &Path) -> Result<(), Failure> {
     let is_other = !backup.cluster_id.is_empty() && backup.cluster_id != cluster_id;
     let may_be_restored = sources.iter().any(|source| backup.topics.contains_key(&source.description.name));
     if is_other && (backup.accounts.is_some() || !may_be_restored) {
         return Err(Failure::Local(format!(
-            "{} has the backup of another cluster: back this one up into another folder",
+            "{} contains the backup of another cluster: back this cluster up to another folder",
             path.display()
         )));
     }
@@ -168,7 +169,7 @@ fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
 }
 
 impl Run<'_> {
-    /// Keeps the offsets of groups, and reports those that are missing.
+    /// Stores the group offsets, and reports any that could not be saved.
     fn set_groups(&mut self, groups: Result<groups::Groups, Failure>) {
         match groups {
             Ok(groups) => {
@@ -184,7 +185,8 @@ impl Run<'_> {
         }
     }
 
-    /// Saves the queues whose topics this run has `copied`. The others keep the positions that fit their older copies.
+    /// Saves the queues whose topics this run has `copied`. Other queues keep their earlier state, which matches the
+    /// earlier copy of their topics.
     fn save_queues(&mut self, existing: &[TopicSummary], copied: &[TopicResult]) {
         let Some(queues) = self.queues.take() else { return };
         let exists = |name: &String| existing.iter().any(|topic| topic.name == *name);
@@ -216,7 +218,7 @@ impl Run<'_> {
         }
     }
 
-    /// Warns of something that is missing. A restore names it again.
+    /// Warns that `what` is missing from the backup, and records the warning so that a restore can repeat it.
     fn leave_out(&mut self, what: String) {
         self.output.warning(&format!("not in the backup: {what}"));
         self.download.backup.left_out.push(what);
@@ -230,7 +232,8 @@ impl Run<'_> {
         self.failures.push(failure);
     }
 
-    /// Fixes the ends of all topics. A topic that cannot be backed up does not stop the others.
+    /// Determines the end offsets up to which each topic is copied. A topic that cannot be backed up does not stop the
+    /// others.
     async fn sources(&mut self, names: &[String]) -> Result<Vec<Source>, Failure> {
         let mut descriptions = Vec::with_capacity(names.len());
         for name in names {
@@ -241,7 +244,7 @@ impl Run<'_> {
         if (has_queues || self.groups.as_ref().is_some_and(|groups| !groups.is_empty()))
             && let Err(failure) = self.await_transactions(&mut descriptions).await
         {
-            // The offsets of the last run stay.
+            // Keep the offsets that the previous run saved.
             self.groups = None;
             self.queues = None;
             let and_queues = if has_queues { " and queues" } else { "" };
@@ -250,7 +253,7 @@ impl Run<'_> {
 
         let mut sources = Vec::with_capacity(names.len());
         for description in descriptions {
-            // This is no failure, because any user that may create a topic can leave its restore unfinished.
+            // Do not fail the backup, because any user who may create a topic can leave a restore unfinished.
             if description.restoring {
                 self.leave_out(format!("topic {}, whose restore has not finished", description.name));
                 continue;
@@ -266,7 +269,8 @@ impl Run<'_> {
         Ok(sources)
     }
 
-    /// Describes topics again until the transactions that are open in them have ended.
+    /// Refreshes the topic descriptions until each partition's last stable offset has reached the high watermark in the
+    /// original description, that is, until the transactions that were open then have finished.
     async fn await_transactions(&self, topics: &mut [TopicDescription]) -> Result<(), Failure> {
         let begun = Instant::now();
         // A topic with an unknown end is not copied.
@@ -290,11 +294,11 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the id of the topic's log.
+    /// Checks that the topic can be added to this backup, and returns the id of the topic's log.
     async fn check(&mut self, topic: &TopicDescription) -> Result<String, Failure> {
         if self.download.backup.topics.get(&topic.name).is_some_and(|saved| !history::has_room(saved)) {
             return Err(Failure::Local(format!(
-                "the runs have missed records of topic {} too often: use another folder",
+                "the backup of topic {} has too many gaps of missed records: back up to another folder",
                 topic.name
             )));
         }
@@ -306,7 +310,7 @@ impl Run<'_> {
         Ok(log_id.to_owned())
     }
 
-    /// Saves the configs of the cluster, and whom it serves.
+    /// Saves the cluster's configs, and whether the cluster requires credentials.
     async fn cluster(&mut self) -> Result<(), Failure> {
         let Self { client, retry, .. } = *self;
         match unless(&[ErrorCode::Forbidden], retry.call(async || client.cluster_config().await).await)? {
@@ -329,7 +333,7 @@ impl Run<'_> {
         if access == AccessMode::Closed && !groups::sees_all(client).await {
             self.leave_out("the groups and queues that the caller may not describe".to_owned());
         }
-        // Earlier runs may have saved the records of a cluster with accounts.
+        // Never change the mode back to `Open`: earlier runs may have saved records that accounts protected.
         if access != AccessMode::Open || self.download.backup.access.is_none() {
             self.download.backup.access = Some(access);
         }
@@ -345,7 +349,7 @@ impl Run<'_> {
             }
         } else if backup.access != Some(AccessMode::Open) && !options.without_accounts {
             self.output
-                .warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
+                .warning("not in the backup: the current accounts; use --key-file to save them, or --without-accounts");
         }
         Ok(())
     }
@@ -370,7 +374,7 @@ impl Run<'_> {
             topics.remove(name);
             topics.extend(before.map(|before| (name.clone(), before)));
             let failure = Failure::Local(format!(
-                "topic {name} has lost records or was replaced during the backup: run it again"
+                "topic {name} has lost records or was replaced during the backup: run the backup again"
             ));
             self.fail(&format!("the latest records of topic {name}"), failure);
             return Ok(None);
@@ -397,7 +401,8 @@ impl Run<'_> {
 }
 
 impl Source {
-    /// Whether the log still has the records that it had at the start of the run.
+    /// Whether `history`, the topic's current log id and leader epochs, shows that the log has not been replaced or
+    /// lost records since the backup run started.
     fn is_start_of(&self, history: &TopicHistory) -> bool {
         let is_kept = |(then, now): (&PartitionDescription, &HistoryPartition)| {
             now.epochs
@@ -410,14 +415,15 @@ impl Source {
     }
 }
 
-/// Names a partition in which records that were acknowledged `then` cannot be read `now`.
+/// Returns the name of a partition that an open transaction still blocks: its current last stable offset (`now`) is
+/// below its earlier high watermark (`then`).
 fn held_partition(then: &TopicDescription, now: &TopicDescription) -> Option<String> {
     let mut partitions = then.partitions.iter().zip(&now.partitions);
     let held = partitions.position(|(then, now)| now.readable_end() < then.latest_offset)?;
     Some(format!("partition {held} of topic {}", then.name))
 }
 
-/// Names the records that were deleted since the last run without being copied.
+/// Warns about records that were deleted since the previous run, before they could be copied.
 fn warn_of_holes(name: &str, now: &TopicBackup, before: &TopicBackup, output: &Output) {
     for (index, copy) in now.partitions.iter().enumerate().filter(|_| !now.is_compacted()) {
         let known_end = before.partitions.get(index).map_or(0, |before| before.end_offset);

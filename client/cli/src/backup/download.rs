@@ -1,12 +1,13 @@
-//! Copies records into a backup: each partition up to its end at the start of the run, while producers and consumers go
-//! on.
+//! Copies records into a backup while producers and consumers keep running. Each partition is copied up to the end
+//! offset that it had when the run started.
 //!
-//! A run continues where the last one ended, finished or not. A compacted topic is read completely each time: a
-//! tombstone may have replaced older records and be deleted by now, and without it a restore would bring deleted keys
-//! back.
+//! A run resumes where the previous run stopped, even if that run was interrupted. Compacted topics are copied in full
+//! every time, because a tombstone may have been written and removed between two runs. An incremental copy would miss
+//! the tombstone, and a restore would bring the deleted key back.
 //!
-//! A backup has no transactions: committed batches become plain ones, and markers are left out. Offsets between two
-//! files count as missed, so empty batches cover markers and aborted records at both ends of a file.
+//! A backup contains no transactions: committed batches are stored as ordinary batches, and markers are dropped. An
+//! offset gap between two files means that records were missed, so markers and aborted records at either end of a file
+//! are replaced with empty batches.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,15 +23,16 @@ use super::history;
 use super::manifest::{Backup, PartitionBackup, TopicBackup, partition_name};
 use super::retry::RetryLimit;
 
-/// The size at which a file is finished. After an interrupted run, at most this much is read again.
+/// The size at which a backup file is closed and the next is started. After an interrupted backup, at most this many
+/// bytes are downloaded again.
 const FILE_BYTES: u64 = 256 << 20;
 /// Bytes requested in one fetch.
 const FETCH_BYTES: u64 = 8 << 20;
-/// A compacted partition is read on until at most so many records were written meanwhile. They are read at once, before
-/// they can be compacted.
+/// A backup of a compacted partition repeatedly copies the records that arrived during its previous round of copying.
+/// It stops after a round of at most this many records, which are read before they can be compacted.
 const CAUGHT_UP_RECORDS: u64 = 1_000;
 
-/// What a run has added to one topic.
+/// How much of one topic this backup run has downloaded.
 #[derive(Debug, Default)]
 pub(super) struct DownloadTotals {
     pub(super) records: u64,
@@ -42,31 +44,33 @@ pub(super) struct Download<'r> {
     folder: &'r Folder,
     retry: RetryLimit<'r>,
     pub(super) progress: Progress,
-    /// The last finished backup. Its files stay until this run is finished.
+    /// The manifest of the last finished backup run. The files that it lists are kept until the current run finishes.
     finished: Backup,
-    /// The progress of this run.
+    /// The manifest of the current backup run, which lists what has been copied so far.
     pub(super) backup: Backup,
-    /// Bytes in files that the progress on disk does not name yet.
+    /// Bytes in files that are not yet listed in the progress manifest on disk.
     unsaved_bytes: u64,
     records: u64,
 }
 
-/// The partition that is read.
+/// The partition that is being copied into the backup.
 #[derive(Clone, Copy)]
 struct SourcePartition<'t> {
     topic: &'t str,
     partition: usize,
-    /// The partition is copied completely; the old files stay until the new copy is complete.
+    /// Whether the partition is copied in full instead of incrementally. Its old backup files are kept until the new
+    /// copy is complete.
     is_full_copy: bool,
 }
 
-/// Whether a topic is copied completely: it is compacted, or was at the last run.
+/// Whether a topic must be copied in full instead of incrementally, because it is compacted or was compacted at the
+/// previous backup run.
 fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool {
     topic.config.get("cleanup.policy").is_some_and(|policy| policy.value.contains("compact"))
         || before.is_some_and(TopicBackup::is_compacted)
 }
 
-/// The earliest and the last stable offset of a partition.
+/// Returns a partition's log start offset and last stable offset.
 pub(super) fn offsets(topic: &TopicDescription, partition: &PartitionDescription) -> Result<(u64, u64), Failure> {
     let reason = if partition.earliest_offset.is_some() {
         "too few replicas to know its end"
@@ -83,7 +87,7 @@ pub(super) fn offsets(topic: &TopicDescription, partition: &PartitionDescription
 }
 
 impl<'r> Download<'r> {
-    /// Continues the last run in a folder.
+    /// Prepares a download that resumes from the folder's previous run.
     pub(super) fn new(
         client: Client,
         folder: &'r Folder,
@@ -95,7 +99,7 @@ impl<'r> Download<'r> {
         Ok(Self { client, folder, retry, progress, finished, backup, unsaved_bytes: 0, records: 0 })
     }
 
-    /// Refuses a topic that does not continue the one in the backup.
+    /// Rejects a topic whose log is not a continuation of the log in the backup.
     pub(super) async fn check(&mut self, topic: &TopicDescription, log_id: &str) -> Result<(), Failure> {
         let known = self.backup.topics.get(&topic.name).cloned();
         for (index, partition) in topic.partitions.iter().enumerate() {
@@ -108,7 +112,7 @@ impl<'r> Download<'r> {
                     || self.has_last_of(&topic.name, partition.partition, before).await?.unwrap_or(is_same));
             if !goes_on {
                 return Err(Failure::Local(format!(
-                    "topic {} is not the one that {} has a backup of: its partition {index} does not go on from offset {}. \
+                    "topic {} does not match its backup in {}: partition {index} does not continue from offset {}. \
                      Back it up into another folder",
                     topic.name,
                     self.folder.path().display(),
@@ -126,8 +130,9 @@ impl<'r> Download<'r> {
         Ok(())
     }
 
-    /// Whether the partition still holds the last batch of the backup. It does not if it lost records in a crash and
-    /// others have their offsets. `None` if that batch was trimmed.
+    /// Whether the partition still contains the backup's last batch. This is false if the partition lost records in a
+    /// crash and reused their offsets. Returns `None` if the batch is now below the log start offset, and so cannot be
+    /// compared.
     async fn has_last_of(
         &mut self,
         topic: &str,
@@ -158,7 +163,7 @@ impl<'r> Download<'r> {
         }
     }
 
-    /// The last batch with records in the copy of a partition.
+    /// Returns the last non-empty batch in a partition's backup files.
     fn last_records(
         &self,
         topic: &str,
@@ -182,8 +187,8 @@ impl<'r> Download<'r> {
         let config: BTreeMap<_, _> = topic
             .config
             .iter()
-            // Includes the cluster's defaults: the cluster of a restore may have others, and could delete records
-            // because of them.
+            // Also save values inherited from the cluster. The cluster that the topic is restored to may have different
+            // defaults, which could delete records.
             .filter(|(_, entry)| entry.source != "default")
             .map(|(name, entry)| (name.clone(), entry.value.clone()))
             .collect();
@@ -201,7 +206,7 @@ impl<'r> Download<'r> {
             let (earliest, latest) = offsets(topic, described)?;
             let target = SourcePartition { topic: &topic.name, partition, is_full_copy };
             let before = self.known(target);
-            // An empty answer: compaction has removed these records, which is no damage.
+            // An empty response means that compaction has removed these records, not that the log is damaged.
             if before.end_offset == latest {
                 continue;
             }
@@ -236,8 +241,8 @@ impl<'r> Download<'r> {
         }
     }
 
-    /// Reads from the end of `found` up to `latest`. If that fails, complete batches are kept, unless they would
-    /// replace a finished copy.
+    /// Copies a partition from the end of its existing backup (`found`) up to offset `latest`. After a failure, the
+    /// batches copied so far are kept, unless they would replace a finished copy.
     async fn partition(
         &mut self,
         target: SourcePartition<'_>,
@@ -249,7 +254,7 @@ impl<'r> Download<'r> {
         let mut writer = None;
         while next < latest {
             let result = self.read_more(target, &mut found, &mut writer, &mut next, latest).await;
-            // A file also ends before trimmed records, so that the manifest shows them.
+            // Start a new file after trimmed records, so that the gap is visible in the manifest.
             let is_full = writer
                 .as_ref()
                 .is_some_and(|writer: &Writer| writer.bytes() >= FILE_BYTES || writer.end_offset() < next);
@@ -265,8 +270,9 @@ impl<'r> Download<'r> {
         Ok(())
     }
 
-    /// Reads on up to the log's present end. While a compacted partition was read, compaction may have removed the
-    /// latest record of a key, because a later one had been written behind `end`.
+    /// Continues copying a compacted partition from offset `end` up to its current last stable offset. Without this, a
+    /// key could be missing from the backup: during the copy, compaction may have removed the key's record because a
+    /// newer one was written after `end`.
     async fn catch_up(&mut self, target: SourcePartition<'_>, earliest: u64, mut end: u64) -> Result<(), Failure> {
         let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
         loop {
@@ -311,7 +317,7 @@ impl<'r> Download<'r> {
         self.folder.save_progress(&self.backup)
     }
 
-    /// Fetches batches from `next` on, and writes those below `latest`.
+    /// Fetches batches from offset `next`, and writes the batches below offset `latest` to the backup.
     async fn read_more(
         &mut self,
         target: SourcePartition<'_>,
@@ -332,7 +338,7 @@ impl<'r> Download<'r> {
             Ok(fetched) => fetched,
             Err(earliest) => {
                 *next = earliest.max(*next + 1);
-                // The missing records may have the tombstones of values that are copied already.
+                // The missing records may include tombstones for values that were already copied.
                 if target.is_full_copy {
                     *writer = None;
                     *found = PartitionBackup::from(*next);
@@ -344,7 +350,7 @@ impl<'r> Download<'r> {
         for batch in fetched.batches() {
             let wrong = |error| {
                 Failure::Local(format!(
-                    "topic {}, partition {partition}: the node gave a damaged batch: {error}",
+                    "topic {}, partition {partition}: the node returned a damaged batch: {error}",
                     target.topic
                 ))
             };
@@ -368,7 +374,7 @@ impl<'r> Download<'r> {
         if *next == before {
             // These records were readable when the run began.
             return Err(Failure::Local(format!(
-                "topic {}, partition {partition}: nothing can be read from offset {before} on",
+                "cannot back up topic {}, partition {partition}: nothing can be read from offset {before} on",
                 target.topic
             )));
         }
@@ -401,7 +407,7 @@ impl<'r> Download<'r> {
     }
 }
 
-/// Batches without records that cover `offsets`.
+/// Returns empty batches that cover `offsets`, as placeholders for transaction markers and aborted records.
 fn empty_batches(mut offsets: Range<u64>) -> impl Iterator<Item = StoredBatch> {
     std::iter::from_fn(move || {
         let first = Offset::new(offsets.next()?)?;
@@ -410,7 +416,7 @@ fn empty_batches(mut offsets: Range<u64>) -> impl Iterator<Item = StoredBatch> {
     })
 }
 
-/// The earliest offset, if `error` says that the requested one was trimmed.
+/// Returns the partition's earliest offset if `error` says that the fetched offset has already been deleted.
 fn trimmed_to(error: &Error) -> Option<u64> {
     let problem = error.problem().filter(|problem| problem.known_code() == Some(ErrorCode::OffsetOutOfRange))?;
     problem.extras.get("reason").filter(|reason| *reason == "trimmed")?;

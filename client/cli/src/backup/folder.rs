@@ -1,4 +1,5 @@
-//! The files of a backup. They are readable by their owner only, and are synced before they get their final names.
+//! Reads and writes the files in a backup directory. Files are readable only by their owner, and are synced before they
+//! are renamed to their final names.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{BufReader, BufWriter, ErrorKind, Read, Write};
@@ -13,15 +14,15 @@ use tidegate_types::{BatchHeader, StoredBatch};
 use super::manifest::{AccountsFile, Backup, BatchFile, PartitionBackup, file_name, hex, is_file_name};
 use super::seal::{KEY_BYTES_MAX, Key};
 
-/// The manifest of the last finished run.
+/// The name of the manifest file that describes the last finished backup run.
 const FINISHED: &str = "backup.json";
-/// The manifest of an unfinished run.
+/// The name of the manifest file that records the progress of an unfinished backup run.
 const PROGRESS: &str = "progress.json";
-/// Locked while a run writes.
+/// The name of the lock file that keeps two backup runs from writing to the same directory.
 const LOCK: &str = ".lock";
 /// The extension of an incomplete file.
 const PART: &str = "part";
-/// A folder that file systems create in their root.
+/// A directory that file systems create in their root, and that is therefore allowed in a backup directory.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// The size of read and write buffers.
@@ -33,7 +34,7 @@ pub(super) struct Folder {
     _lock: Option<File>,
 }
 
-/// Returns the failure for a system call.
+/// Returns a function that converts an I/O error into a failure that mentions `action` and `path`.
 fn failed<'p>(action: &'static str, path: &'p Path) -> impl FnOnce(std::io::Error) -> Failure + 'p {
     move |error| Failure::Local(format!("cannot {action} {}: {error}", path.display()))
 }
@@ -54,7 +55,7 @@ fn accounts_name(xxh3: &str) -> String {
     format!("accounts-{xxh3}.sealed")
 }
 
-/// Reads the operator's key.
+/// Reads the encryption key from the `--key-file`.
 pub(super) fn read_key(path: &Path) -> Result<Key, Failure> {
     let mut bytes = Vec::new();
     File::open(path)
@@ -75,10 +76,10 @@ impl Folder {
         Ok(Self { path: path.to_owned(), _lock: None })
     }
 
-    /// Opens and locks a folder for writing, and creates it if needed.
+    /// Opens and locks a backup directory for writing, and creates it if it does not exist.
     ///
     /// # Errors
-    /// [`Failure::Local`] if it has other files than a backup's, or another run writes to it.
+    /// [`Failure::Local`] if it contains unrelated files and no backup, or if another backup run is writing to it.
     pub(super) fn for_writing(path: &Path) -> Result<Self, Failure> {
         make_directory(path)?;
         let entries =
@@ -118,7 +119,7 @@ impl Folder {
     /// Returns the manifest of an unfinished run, if there is one.
     ///
     /// # Errors
-    /// As [`Folder::finished`].
+    /// The same as [`Folder::finished`].
     pub(super) fn progress(&self) -> Result<Option<Backup>, Failure> {
         self.manifest(PROGRESS)
     }
@@ -135,12 +136,12 @@ impl Folder {
         }
     }
 
-    /// Stores the progress of a run. All files in it are synced.
+    /// Saves the manifest of an unfinished run. All files that it lists have been synced.
     pub(super) fn save_progress(&self, backup: &Backup) -> Result<(), Failure> {
         self.replace(PROGRESS, backup)
     }
 
-    /// Stores the manifest of a finished run, and removes unused files.
+    /// Stores the manifest of a finished backup run, and removes the backup files that the manifest does not list.
     pub(super) fn finish(&self, backup: &Backup) -> Result<(), Failure> {
         self.replace(FINISHED, backup)?;
         let progress = self.path.join(PROGRESS);
@@ -155,7 +156,7 @@ impl Folder {
         self.remove_old_accounts(backup)
     }
 
-    /// Stores encrypted accounts. Returns their hash.
+    /// Writes the encrypted accounts to a file in the backup directory, and returns the file's hash.
     pub(super) fn write_accounts(&self, sealed: &[u8]) -> Result<String, Failure> {
         let xxh3 = hex(Checksum::of(sealed));
         self.write(&accounts_name(&xxh3), sealed)?;
@@ -204,7 +205,8 @@ impl Folder {
         sync_directory(&self.path)
     }
 
-    /// Removes files that the manifest does not have: those of interrupted runs, and older copies of compacted topics.
+    /// Removes files that the manifest does not list: leftovers of interrupted runs, and older copies of compacted
+    /// topics.
     fn remove_unused(&self, directory: &Path, partition: &PartitionBackup) -> Result<(), Failure> {
         let entries = match fs::read_dir(directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -273,7 +275,7 @@ impl Writer {
         self.found.bytes
     }
 
-    /// The offset after the last batch.
+    /// The offset after the last record batch written to this backup file.
     pub(super) fn end_offset(&self) -> u64 {
         self.found.end_offset
     }
@@ -302,12 +304,12 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // After `finish` the file has another name. Otherwise it is incomplete and would waste space.
+        // Remove the incomplete file. After `finish` this does nothing, because the file has been renamed.
         let _ = fs::remove_file(&self.temporary);
     }
 }
 
-/// Reads batches one by one. An error ends the iterator.
+/// An iterator over the record batches in a backup file. It ends after the first error.
 pub(super) struct Reader {
     file: BufReader<File>,
     hash: Checksum,
@@ -316,12 +318,12 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// The number of bytes in complete batches so far.
+    /// The total size of the complete batches read from the file so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The hash of these bytes.
+    /// The hash of the batches read so far.
     pub(super) fn xxh3(&self) -> String {
         hex(self.hash.finish())
     }

@@ -1,4 +1,4 @@
-//! The offsets of groups in a backup.
+//! Saves the committed offsets of consumer groups in a backup, and restores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,26 +12,28 @@ use tidegate_types::ErrorCode;
 use super::manifest::{GroupOffsets, OffsetBackup, TopicBackup};
 use super::retry::{RetryLimit, unless};
 
-/// Groups that are read or written at the same time.
+/// The maximum number of groups that are read or written concurrently.
 const CALLS_MAX: usize = 16;
-/// So many offsets fit into a request, with the longest texts.
+/// The number of group offsets restored in one request. This many fit within the request size limit even if all their
+/// strings have the maximum length.
 const REQUEST_OFFSETS: usize = 250;
-/// No ACL names this group, so only one for all groups covers it.
+/// A made-up group name for testing whether the caller may describe every group. No ACL mentions this name, so only a
+/// wildcard ACL can grant access to it.
 const ANY_GROUP: &str = "0.any-group-of-a-backup";
 
-/// Whether the list of groups has them all.
+/// Whether the caller may describe every group, in which case the group list is complete.
 pub(super) async fn sees_all(client: &Client) -> bool {
-    let answer = client.export_offsets(ANY_GROUP).await.map_err(Failure::from);
-    !matches!(unless(&[ErrorCode::Forbidden], answer), Ok(None))
+    let response = client.export_offsets(ANY_GROUP).await.map_err(Failure::from);
+    !matches!(unless(&[ErrorCode::Forbidden], response), Ok(None))
 }
 
-/// All groups of a cluster.
+/// The consumer groups read from the cluster for a backup, with their committed offsets.
 pub(super) struct Groups {
     pub(super) by_topic: BTreeMap<String, GroupOffsets>,
     pub(super) without_offsets: BTreeSet<String>,
 }
 
-/// The offsets of all groups.
+/// Fetches the committed offsets of all consumer groups.
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Groups, Failure> {
     let groups = retry.call(async || client.list_groups().await).await?;
     let calls = stream::iter(&groups).map(async |group| {
@@ -39,10 +41,10 @@ pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Group
         unless(&[ErrorCode::GroupNotFound], offsets).map(|offsets| (&group.group_id, offsets.unwrap_or_default()))
     });
 
-    let mut answers = calls.buffer_unordered(CALLS_MAX);
+    let mut responses = calls.buffer_unordered(CALLS_MAX);
     let mut topics = BTreeMap::<_, GroupOffsets>::new();
     let mut without_offsets = BTreeSet::new();
-    while let Some((group, offsets)) = answers.try_next().await? {
+    while let Some((group, offsets)) = responses.try_next().await? {
         if offsets.is_empty() {
             without_offsets.insert(group.clone());
         }
@@ -64,12 +66,13 @@ pub(super) struct OffsetRestore<'r> {
     pub(super) output: &'r Output,
     pub(super) topic: &'r str,
     pub(super) backup: &'r TopicBackup,
-    /// Whether the offsets that a group has in the topic are newer than the backup.
+    /// Whether to keep the offsets that a group has already committed in the topic. Set if the topic is the original or
+    /// was completely restored earlier, because those offsets are then newer than the backup's.
     pub(super) keeps_present: bool,
 }
 
 impl OffsetRestore<'_> {
-    /// Returns the number of groups that have got their offsets.
+    /// Restores the groups' committed offsets in the topic, and returns the number of groups restored.
     pub(super) async fn run(&self) -> Result<usize, Failure> {
         let calls = stream::iter(&self.backup.groups).map(|(group, offsets)| self.group(group, offsets));
         calls

@@ -1,4 +1,5 @@
-//! The history with which a topic is restored: that of the node, limited to what the backup has.
+//! Builds the history (log ids, leader epochs and missing offset ranges) that a restored topic receives. It is the
+//! history that the node reported, limited to the records in the backup.
 
 use tidegate_client::Client;
 use tidegate_client::backup::{HistoryHole, HistoryLog, HistoryPartition, RemovedRecords, TopicHistory};
@@ -7,20 +8,22 @@ use tidegate_transfer::failure::Failure;
 use super::manifest::{PartitionBackup, TopicBackup};
 use super::retry::RetryLimit;
 
-/// A node takes twice as many, because retention can also overtake a run.
+/// The maximum number of holes (missing offset ranges) in a topic's backup. A node accepts twice as many in a restore,
+/// because retention can create more holes while a backup is running.
 const HOLES_MAX: usize = 20_000;
 
-/// The history of a topic.
+/// Fetches a topic's history (log ids, leader epochs and missing offset ranges) from the node.
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>, topic: &str) -> Result<TopicHistory, Failure> {
     retry.call(async || client.topic_history(topic).await).await
 }
 
-/// The id of a topic's own log. A run that was interrupted has saved no history, so the topic's id is used.
+/// Returns the log id that identifies the topic's current lifetime (from creation to deletion), which is the first in
+/// `history`. Falls back to `topic_id` if the history is empty, as it is after an interrupted backup run.
 pub(super) fn log_id<'h>(history: &'h TopicHistory, topic_id: &'h str) -> &'h str {
     history.logs.first().map_or(topic_id, |log| &log.log_id)
 }
 
-/// The history of the records in the backup.
+/// Returns the history (log ids, leader epochs and missing offset ranges) to give the topic when it is restored.
 pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
     let mut logs = topic.history.logs.clone();
     if logs.is_empty() {
@@ -51,7 +54,7 @@ pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
     TopicHistory { logs, removed }
 }
 
-/// The offsets that no file has.
+/// Returns the offset ranges that are missing between the partition's files.
 pub(super) fn between_files(copy: &PartitionBackup) -> impl Iterator<Item = HistoryHole> {
     let starts = [copy.start_offset].into_iter().chain(copy.files.iter().map(|file| file.end_offset));
     let ends = copy.files.iter().map(|file| file.base_offset).chain([copy.end_offset]);
@@ -73,7 +76,7 @@ fn joined(mut holes: Vec<HistoryHole>) -> Vec<HistoryHole> {
     holes
 }
 
-/// Says what a hole is.
+/// Describes a missing offset range for a warning.
 pub(super) fn describe(partition: &str, hole: HistoryHole) -> String {
     format!(
         "the offsets {} to {} of {partition}, which were deleted before a backup copied them",
@@ -82,7 +85,8 @@ pub(super) fn describe(partition: &str, hole: HistoryHole) -> String {
     )
 }
 
-/// Whether a restore would still take the holes of a topic after a run that adds one to each partition.
+/// Whether the topic's backup would stay within the limit on missing offset ranges, even if this backup run added a
+/// range to each partition.
 pub(super) fn has_room(topic: &TopicBackup) -> bool {
     let holes: usize = of(topic).removed.iter().map(|removed| removed.holes.len()).sum();
     holes + topic.partitions.len() <= HOLES_MAX

@@ -1,10 +1,11 @@
-//! The manifest of a backup: topics with their configs and groups, and the files of each partition and of the accounts.
+//! Defines a backup's manifest, which lists the topics with their configs and group offsets, each partition's files,
+//! and the accounts file.
 //!
-//! The format never changes without a new version, so no program restores a backup without a part that it does not
-//! know.
+//! Every change to the format requires a new version. This keeps an older program from restoring a backup while
+//! silently skipping a part that it does not understand.
 //!
-//! `xxh3` is XXH3-64 as 16 hex digits: of a file's bytes, and of the text of `backup`, so that a damaged manifest is
-//! noticed too.
+//! The `xxh3` fields are XXH3-64 hashes, written as 16 hex digits. Each file has a hash, and so does the text of the
+//! `backup` field, so that damage to the manifest itself is detected too.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use tidegate_transfer::checksum::Checksum;
 use tidegate_types::{Offset, TopicName};
 
 const FORMAT: &str = "tidegate-backup";
-/// The lower versions were those of development builds.
+/// The version of the backup format. Lower versions were written only by development builds.
 const VERSION: u32 = 5;
 
 /// The manifest with its version and hash.
@@ -29,70 +30,71 @@ struct Envelope<'t> {
     backup: &'t RawValue,
 }
 
-/// The fields that every version has.
+/// The manifest fields that exist in every format version. They are parsed first, to check the version.
 #[derive(Deserialize)]
 struct Head {
     format: String,
     version: u32,
 }
 
-/// The content of a backup.
+/// A backup's manifest, which describes everything that the backup contains.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Backup {
-    /// The cluster that the last run has read.
+    /// The id of the cluster that was last backed up to this directory.
     pub(super) cluster_id: String,
-    /// When the last run began, as RFC 3339.
+    /// When the last backup run started, in RFC 3339 format.
     pub(super) started_at: String,
-    /// When the run ended; `None` for an unfinished run.
+    /// When the backup run finished; `None` if it is unfinished.
     pub(super) finished_at: Option<String>,
     /// The topics by name.
     pub(super) topics: BTreeMap<String, TopicBackup>,
-    /// Whom the cluster has served; `None` until the first run has asked it.
+    /// Whether the backed-up cluster required credentials; `None` until the first backup run has determined this.
     pub(super) access: Option<AccessMode>,
     /// The configs that are set on the cluster.
     pub(super) cluster_config: BTreeMap<String, String>,
-    /// The accounts of the last run that had a key.
+    /// The accounts saved by the most recent run with `--key-file`.
     pub(super) accounts: Option<AccountsFile>,
-    /// What the last run could not save, each with its reason.
+    /// The items that the last run could not save, each with the reason.
     pub(super) left_out: Vec<String>,
-    /// The queues that read its topics, by name.
+    /// The queues that read the backed-up topics, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) queues: BTreeMap<String, QueueBackup>,
 }
 
-/// One queue.
+/// A queue's saved settings and state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct QueueBackup {
-    /// A queue of this name with another time was created later.
+    /// The queue's creation time, which distinguishes it from a later queue with the same name.
     pub(super) created_at: i64,
     pub(super) settings: QueueSettings,
-    /// Whether its dead letters and pushes had stopped, because their credential had ended.
+    /// Whether the queue had stopped dead-lettering and pushing because its credential was no longer valid.
     pub(super) credential_ended: bool,
-    /// Its state before the ends of the partitions were fixed. Further snapshots are from earlier runs, and have as
-    /// sources only the topics that were deleted since.
+    /// Snapshots of the queue's delivery state. The first was taken by the latest backup run that saved the queue,
+    /// before that run copied any records. Any others come from earlier runs, and cover only topics that have since
+    /// been deleted.
     pub(super) snapshots: Vec<QueueSnapshot>,
 }
 
-/// Whom a cluster has served.
+/// Whether the backed-up cluster required credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum AccessMode {
-    /// Everybody. It had no accounts.
+    /// The cluster had no accounts, and served every client.
     Open,
-    /// It had accounts, but the node of the backup needed no credential.
+    /// The cluster had accounts, but the node that the backup was read from required no credentials.
     OpenWithAccounts,
-    /// Only callers with a credential.
+    /// The cluster required credentials.
     Closed,
 }
 
 /// The file with the encrypted accounts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AccountsFile {
-    /// The cluster that had them.
+    /// The cluster that the accounts came from.
     pub(super) cluster_id: String,
-    /// When the run began that has saved them, as RFC 3339.
+    /// The start time of the run that saved the accounts, in RFC 3339 format.
     pub(super) saved_at: String,
-    /// It is also in the name of the file.
+    /// The file's hash, which is also part of its name.
     pub(super) xxh3: String,
 }
 
@@ -108,20 +110,21 @@ pub(super) struct OffsetBackup {
     pub(super) metadata: String,
 }
 
-/// One topic.
+/// A topic's entry in the manifest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TopicBackup {
-    /// The topic's id in the cluster. Another id means that the topic was deleted and created again.
+    /// The topic's id in the cluster. If the id changes, the topic was deleted and recreated.
     pub(super) topic_id: String,
-    /// The configs that the topic itself sets.
+    /// The configs that were set on the topic or inherited from the cluster. Built-in defaults are omitted.
     pub(super) config: BTreeMap<String, String>,
     /// The partitions by index.
     pub(super) partitions: Vec<PartitionBackup>,
     /// The number of replicas, unless it was the cluster's default.
     pub(super) replication_factor: Option<u16>,
-    /// The offsets that groups had before the ends of the partitions were fixed.
+    /// The consumer groups' committed offsets in this topic, read just before the backup run chose the offsets up to
+    /// which it copies the partitions.
     pub(super) groups: GroupOffsets,
-    /// The history as the node has returned it after the records.
+    /// The topic's log ids, leader epochs and missing offset ranges, fetched after the records were copied.
     pub(super) history: TopicHistory,
 }
 
@@ -131,25 +134,26 @@ impl TopicBackup {
     }
 }
 
-/// One partition: `[start_offset, end_offset)`. Offsets that no file has are without records.
+/// The copy of a partition's offsets `[start_offset, end_offset)`. Offsets that no file covers have no records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PartitionBackup {
-    /// The earliest offset at the first copy. The first batch may begin before it.
+    /// The partition's earliest offset when it was first backed up. The first saved batch may begin before this offset.
     pub(super) start_offset: u64,
-    /// The last stable offset when the last run began.
+    /// The offset at which the partition's backup ends: the partition's last stable offset, as read by the most recent
+    /// backup run that copied it.
     pub(super) end_offset: u64,
-    /// The files by offset.
+    /// The partition's backup files, in offset order.
     pub(super) files: Vec<BatchFile>,
 }
 
-/// One file of stored batches.
+/// The manifest's entry for one backup file, which contains record batches of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BatchFile {
     /// The file's name: the first offset with 20 digits, and `.batches`.
     pub(super) name: String,
     /// The first offset of the first batch.
     pub(super) base_offset: u64,
-    /// The offset behind the last batch.
+    /// The offset after the last record batch in this backup file.
     pub(super) end_offset: u64,
     pub(super) batches: u64,
     pub(super) records: u64,
@@ -167,7 +171,7 @@ pub(super) fn partition_name(topic: &str, partition: usize) -> String {
     format!("{topic}-{partition}")
 }
 
-/// Returns an unused name for a file that begins with offset `base`.
+/// Returns an unused name for a backup file whose first record batch starts at offset `base`.
 pub(super) fn file_name(base: u64, is_in_use: impl Fn(&str) -> bool) -> String {
     let numbered = (1_u32..).map(|n| format!("{base:020}-{n}.batches"));
     std::iter::once(format!("{base:020}.batches")).chain(numbered).find(|name| !is_in_use(name)).unwrap_or_default()
@@ -199,15 +203,15 @@ impl Backup {
         Ok(text)
     }
 
-    /// Parses a manifest. It must be complete, unchanged and consistent.
+    /// Parses a manifest.
     ///
     /// # Errors
-    /// The problem.
+    /// A message if the manifest is incomplete, modified or inconsistent, or has an unsupported version.
     pub(super) fn read(text: &str) -> Result<Self, String> {
         let head: Head =
-            serde_json::from_str(text).map_err(|error| format!("it is not a backup's manifest: {error}"))?;
+            serde_json::from_str(text).map_err(|error| format!("the file is not a backup's manifest: {error}"))?;
         if head.format != FORMAT {
-            return Err("it is not a backup's manifest".to_owned());
+            return Err("the file is not a backup's manifest".to_owned());
         }
         let version = head.version;
         if version < VERSION {
@@ -219,17 +223,19 @@ impl Backup {
         if version > VERSION {
             return Err(format!("the backup has format version {version}, and this program reads version {VERSION}"));
         }
-        let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|error| format!("it is damaged: {error}"))?;
+        let envelope: Envelope<'_> =
+            serde_json::from_str(text).map_err(|error| format!("the manifest is damaged: {error}"))?;
         if envelope.xxh3 != hex(Checksum::of(envelope.backup.get().as_bytes())) {
-            return Err("it is damaged: its checksum does not match".to_owned());
+            return Err("the manifest is damaged: its checksum does not match".to_owned());
         }
         let backup: Self =
-            serde_json::from_str(envelope.backup.get()).map_err(|error| format!("it is damaged: {error}"))?;
+            serde_json::from_str(envelope.backup.get()).map_err(|error| format!("the manifest is damaged: {error}"))?;
         if backup.accounts.as_ref().is_some_and(|file| !file.xxh3.bytes().all(|byte| byte.is_ascii_hexdigit())) {
-            return Err("it names an invalid file of accounts".to_owned());
+            return Err("the name of the accounts file in the backup's manifest is invalid".to_owned());
         }
         for (name, topic) in &backup.topics {
-            TopicName::new(name).map_err(|error| format!("it names a topic '{name}': {error}"))?;
+            TopicName::new(name)
+                .map_err(|error| format!("the manifest contains the invalid topic name '{name}': {error}"))?;
             for (partition, found) in topic.partitions.iter().enumerate() {
                 found.check().map_err(|reason| format!("{}: {reason}", partition_name(name, partition)))?;
             }
@@ -252,7 +258,7 @@ impl Backup {
 }
 
 impl PartitionBackup {
-    /// Returns an empty copy of a partition that begins at `start`.
+    /// Returns the manifest entry for a partition that starts at offset `start` and has no backup files yet.
     pub(super) fn from(start: u64) -> Self {
         Self { start_offset: start, end_offset: start, files: Vec::new() }
     }
@@ -269,15 +275,15 @@ impl PartitionBackup {
         let mut end = 0;
         for file in &self.files {
             if !is_file_name(&file.name) {
-                return Err(format!("no backup names a file '{}'", file.name));
+                return Err(format!("'{}' is not a valid name for a backup file", file.name));
             }
             if file.base_offset < end || file.end_offset <= file.base_offset || file.end_offset > self.end_offset {
-                return Err(format!("the offsets of {} contradict the others", file.name));
+                return Err(format!("the offsets of {} are inconsistent with the rest of the manifest", file.name));
             }
             end = file.end_offset;
         }
         if self.start_offset > self.end_offset || self.end_offset > Offset::MAX.get() {
-            return Err(format!("there are no offsets from {} to {}", self.start_offset, self.end_offset));
+            return Err(format!("the manifest's offset range {} to {} is invalid", self.start_offset, self.end_offset));
         }
         Ok(())
     }

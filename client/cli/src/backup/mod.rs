@@ -1,5 +1,5 @@
-//! `backup …`: copies topics, the offsets of groups, queues, configs and accounts into a folder while the node runs,
-//! and restores them.
+//! Implements the `backup` commands, which copy topics, group offsets, queues, configs and accounts from a running
+//! cluster into a directory, and restore them.
 //!
 //! ```text
 //! DIR/backup.json                                the manifest of the last finished run, replaced atomically
@@ -36,29 +36,29 @@ use crate::syntax::topic_name;
 /// The subcommands of `backup`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Back up topics, groups' offsets, queues, configs and accounts to a directory. Another run adds what is new
+    /// Back up topics, group offsets, queues, configs and accounts to a directory. Later runs are incremental
     #[command(
-        after_help = "Producers and consumers can continue meanwhile. Each partition is copied up to its end at the start\nof the run. After an interruption, the next run continues. Records that are trimmed or deleted on\nthe node stay in the backup. Compacted topics are copied completely each time.\n\nExamples:\n  tidegate backup create /backup/tidegate\n  tidegate backup create /backup/tidegate --key-file backup.key\n  tidegate backup create /backup/tidegate orders 'payments-*'"
+        after_help = "Producers and consumers can keep running. Each partition is copied up to the end offset that it\nhad when the run started. If a run is interrupted, the next run resumes it. Records stay in the\nbackup after they are trimmed or deleted on the node. Compacted topics are always copied in full.\n\nExamples:\n  tidegate backup create /backup/tidegate\n  tidegate backup create /backup/tidegate --key-file backup.key\n  tidegate backup create /backup/tidegate orders 'payments-*'"
     )]
     Create {
         /// The backup's directory; it is created if it does not exist
         #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
         path: PathBuf,
-        /// Only topics that match, where `*` stands for any characters and `?` for one
+        /// Back up only topics that match these patterns; `*` matches any text and `?` matches one character
         #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(topic_name::complete))]
         topics: Vec<String>,
         #[command(flatten)]
         accounts: AccountOptions,
     },
-    /// Restore topics, groups' offsets, queues, configs and accounts
+    /// Restore topics, group offsets, queues, configs and accounts from a backup
     #[command(
-        after_help = "The backup is checked before anything is written. A topic must not exist yet, or have only records\nof the backup, so that an interrupted restore can continue. Clients get 503 until it has finished.\n\nExamples:\n  tidegate backup restore /backup/tidegate\n  tidegate backup restore /backup/tidegate --key-file backup.key\n  tidegate backup restore /backup/tidegate orders --as orders-of-monday"
+        after_help = "The backup is checked before anything is written. If a topic already exists, it must contain only\nrecords from the backup. To resume an interrupted restore, run the same command again. Clients of\nthe topics get HTTP 503 until the restore has finished.\n\nExamples:\n  tidegate backup restore /backup/tidegate\n  tidegate backup restore /backup/tidegate --key-file backup.key\n  tidegate backup restore /backup/tidegate orders --as orders-of-monday"
     )]
     Restore {
         /// The backup's directory
         #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
         path: PathBuf,
-        /// Only topics that match, where `*` stands for any characters and `?` for one
+        /// Restore only topics that match these patterns; `*` matches any text and `?` matches one character
         #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(topic_name::complete))]
         topics: Vec<String>,
         /// Restore the topic under this name
@@ -70,7 +70,7 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         accounts: AccountOptions,
     },
-    /// Check a backup, without a node; exit code 1 if anything is damaged
+    /// Check a backup's files without contacting a node; exit code 1 if anything is damaged
     #[command(
         after_help = "Examples:\n  tidegate backup verify /backup/tidegate\n  tidegate backup verify /backup/tidegate -o json"
     )]

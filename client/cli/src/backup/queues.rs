@@ -1,6 +1,7 @@
-//! Queues in a backup: their settings and their snapshots.
+//! Saves the settings and state snapshots of queues in a backup, and restores them.
 //!
-//! A restore imports a snapshot while the topics are closed, so no worker or endpoint sees a queue without its state.
+//! A restore imports snapshots while the topics are still closed to clients, so no worker or push endpoint sees a queue
+//! before its state has been restored.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use tidegate_types::ErrorCode;
 use super::manifest::{AccessMode, Backup, QueueBackup};
 use super::retry::{RetryLimit, unless};
 
-/// All queues that the caller may describe. Those that it may not read are `None`.
+/// All queues that the caller may describe, by name. The value is `None` if the caller may not read the queue.
 pub(super) type Queues = BTreeMap<String, Option<QueueBackup>>;
 
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Queues, Failure> {
@@ -38,7 +39,7 @@ pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Queue
     Ok(saved)
 }
 
-/// Starts the transfer of a snapshot again if a failover has interrupted it.
+/// Runs `call`, which exports or imports a snapshot of a queue's state, and retries it if a failover interrupts it.
 async fn transfer<T>(retry: RetryLimit<'_>, call: impl AsyncFn() -> Result<T, Error>) -> Result<T, Failure> {
     const ATTEMPTS: usize = 5;
     for _ in 1..ATTEMPTS {
@@ -58,7 +59,8 @@ impl QueueBackup {
         self.snapshots.iter().flat_map(|snapshot| &snapshot.sources)
     }
 
-    /// The records of a deleted topic stay in a backup, so the queue's last state in it has to stay too.
+    /// Carries over the queue's state for deleted topics from the `earlier` run, because a deleted topic's records also
+    /// stay in the backup.
     pub(super) fn keep_deleted_topics(&mut self, earlier: Option<&Self>, exists: impl Fn(&String) -> bool) {
         self.snapshots.iter_mut().for_each(|snapshot| snapshot.sources.retain(|source| exists(&source.topic)));
         for snapshot in earlier.iter().filter(|it| it.created_at == self.created_at).flat_map(|it| &it.snapshots) {
@@ -72,21 +74,21 @@ impl QueueBackup {
         self.settings.topics = Some(self.topics().filter(|topic| exists(topic) || has_state(topic)).cloned().collect());
     }
 
-    /// Whether the node has shown only the origin of its endpoint.
+    /// Whether the node redacted the push endpoint's URL, leaving only its origin.
     pub(super) fn lacks_url(&self) -> bool {
         self.settings.push.as_ref().is_some_and(|push| push.url.ends_with('…'))
     }
 }
 
-/// Restores the queues of some topics.
+/// Restores the queues that read the topics being restored.
 pub(super) struct QueueRestore<'r> {
     pub(super) client: &'r Client,
     pub(super) retry: RetryLimit<'r>,
     pub(super) output: &'r Output,
     pub(super) backup: &'r Backup,
-    /// The topics that are restored under their own names, or have all their records already.
+    /// The topics whose queues can be restored: they are restored under their original names, or are already complete.
     pub(super) topics: Vec<&'r str>,
-    /// The topics that get records, by their names in the cluster.
+    /// The topics that this restore writes to, and closes to clients meanwhile, by their names in the cluster.
     pub(super) closed: Vec<&'r str>,
 }
 
@@ -94,17 +96,17 @@ pub(super) struct QueueRestore<'r> {
 pub(super) struct QueuePlan<'r> {
     name: &'r str,
     saved: &'r QueueBackup,
-    /// The partitions that get their state from the backup.
+    /// The partitions for which the queue's delivery state is restored from the backup.
     sources: Vec<&'r SnapshotSource>,
-    /// The settings of a queue that is created. An existing one keeps its own.
+    /// The settings to create the queue with; `None` for an existing queue, which keeps its settings.
     settings: Option<QueueSettings>,
 }
 
 impl<'r> QueueRestore<'r> {
-    /// Changes nothing, and warns of all that cannot be restored.
+    /// Plans the restore without changing anything, and warns about everything that cannot be restored.
     ///
     /// # Errors
-    /// A name is taken, or a queue would deliver finished records again.
+    /// If a queue and a group would have the same name, or a queue would deliver finished records again.
     pub(super) async fn plan(&self) -> Result<Vec<QueuePlan<'r>>, Failure> {
         let Self { client, retry, backup, .. } = *self;
         let present = retry.call(async || client.list_queues().await).await?;
@@ -126,8 +128,10 @@ impl<'r> QueueRestore<'r> {
         Ok(plans)
     }
 
-    /// The topics have to be closed, and have all their records. Returns the first refusal to create a queue, which is
-    /// no reason to keep the topics closed, because a later run can add the queue.
+    /// Restores the queues. Their topics must be fully restored and still closed to clients.
+    ///
+    /// If the node refuses to create a queue, the first refusal is returned inside `Ok`. The caller can then still open
+    /// the topics to clients, because running the restore again can add the queue.
     pub(super) async fn carry_out(&self, plans: &[QueuePlan<'_>]) -> Result<Option<Failure>, Failure> {
         let Self { client, retry, output, .. } = *self;
         let mut refusal = None;
@@ -168,7 +172,7 @@ impl<'r> QueueRestore<'r> {
         self.output.warning(&format!("not restored: {what}"));
     }
 
-    /// The restored partitions of a snapshot that a queue with these settings reads.
+    /// Returns the snapshot's partitions that are being restored and that a queue with these settings reads.
     fn sources_for(&self, saved: &'r QueueBackup, settings: &QueueSettings) -> Vec<&'r SnapshotSource> {
         let is_read = |source: &SnapshotSource| match source.dead_letters {
             true => settings.dead_letter_topic.as_ref() == Some(&source.topic),
@@ -198,7 +202,7 @@ impl<'r> QueueRestore<'r> {
         {
             self.leave_out(&format!(
                 "the dead letters of queue {name}, because {topic} stays as it is; discard those that are newer than \
-                 the backup, whose jobs are open again"
+                 the backup, because their jobs will be delivered again"
             ));
         }
         (!sources.is_empty()).then_some(QueuePlan { name, saved, sources, settings: None })
@@ -207,7 +211,9 @@ impl<'r> QueueRestore<'r> {
     async fn plan_new(&self, name: &'r str, saved: &'r QueueBackup) -> Result<QueuePlan<'r>, Failure> {
         let group = self.retry.call(async || self.client.export_offsets(name).await).await;
         if unless(&[ErrorCode::GroupNotFound], group)?.is_some() {
-            return Err(Failure::Local(format!("a group has the name of the queue {name}: delete that group first")));
+            return Err(Failure::Local(format!(
+                "the backup's queue {name} has the same name as a group: run `tidegate group delete` before restoring"
+            )));
         }
 
         let (topics, missing): (Vec<_>, Vec<_>) = saved.topics().cloned().partition(|topic| self.has(topic));
@@ -226,16 +232,17 @@ impl<'r> QueueRestore<'r> {
         let has_dead_letters = settings.dead_letter_topic.as_ref().is_some_and(|topic| !topic.is_empty());
         if let Some(user) = settings.runs_as.as_ref().filter(|_| settings.push.is_some()) {
             self.leave_out(&format!(
-                "the credential of queue {name}: it pushes with all rights of {user}, also if its key was revoked, so \
-                 check its endpoint"
+                "the credential of queue {name}: it pushes with all permissions of {user}, even if its key was \
+                 revoked, so check its endpoint"
             ));
         }
         let lacks_user = settings.runs_as.is_none() && self.backup.access == Some(AccessMode::Closed);
         let reason = if settings.push.is_some() && saved.credential_ended {
-            Some("the credential that set up its pushes had ended: check its endpoint".to_owned())
+            Some("the credential that set up its pushes was no longer valid: check its endpoint".to_owned())
         } else if settings.push.is_some() {
             Some(format!(
-                "a backup has no signing secret: give its endpoint the one of `tidegate queue rotate-secret {name}`"
+                "a backup has no signing secret: give its endpoint a new secret from \
+                 `tidegate queue rotate-secret {name}`"
             ))
         } else if has_dead_letters && (lacks_user || saved.credential_ended) {
             Some("the backup has no valid user for its dead letters: check its runs_as".to_owned())
@@ -251,10 +258,14 @@ impl<'r> QueueRestore<'r> {
         Ok(QueuePlan { name, saved, sources, settings: Some(settings) })
     }
 
-    /// Checks a queue of the cluster against the topics and the groups that are restored.
+    /// Rejects the restore if an existing queue has the name of a group in the backup. Also rejects it if the queue is
+    /// not paused and reads a restored topic for which the backup lacks its state, because it would redeliver finished
+    /// records.
     fn check_present(&self, Queue { name, settings, .. }: &Queue, plan: Option<&QueuePlan<'_>>) -> Result<(), Failure> {
         if self.topics.iter().any(|topic| self.backup.topics[*topic].groups.contains_key(name)) {
-            return Err(Failure::Local(format!("a queue has the name of the group {name}: delete that queue first")));
+            return Err(Failure::Local(format!(
+                "the backup's group {name} has the same name as a queue: run `tidegate queue delete` before restoring"
+            )));
         }
 
         let gets_state = |topic: &String| plan.is_some_and(|plan| plan.sources.iter().any(|it| it.topic == *topic));
@@ -263,7 +274,7 @@ impl<'r> QueueRestore<'r> {
             let what = format!("the state of queue {name} in topic {topic}");
             if settings.paused != Some(true) {
                 return Err(Failure::Local(format!(
-                    "the backup lacks {what}, so the queue would deliver all restored records, also finished ones: \
+                    "the backup lacks {what}, so the queue would deliver all restored records, even finished ones: \
                      run `tidegate queue pause {name}` first, and `tidegate queue seek` after the restore"
                 )));
             }
@@ -277,13 +288,14 @@ impl<'r> QueueRestore<'r> {
             let start = self.backup.topics[topic].partitions.get(*partition as usize).map_or(0, |it| it.start_offset);
             if first_unfinished_offset.is_some_and(|first| first < start) {
                 self.leave_out(&format!(
-                    "the open records of queue {name} before offset {start} of {topic}-{partition}"
+                    "the unfinished records of queue {name} before offset {start} of {topic}-{partition}"
                 ));
             }
         }
     }
 
-    /// Whether an interrupted restore may have left the queue: it is new and paused, and no worker has used it.
+    /// Whether an existing queue may be left over from an interrupted restore. This requires that it is not the
+    /// original queue, is paused, has the backup's settings, and has no acknowledged, lost or leased records.
     async fn is_unused(&self, queue: &Queue, saved: &QueueBackup) -> Result<bool, Failure> {
         let as_created = QueueSettings {
             topics: Some(saved.topics().filter(|topic| self.has(topic)).cloned().collect()),
@@ -295,7 +307,7 @@ impl<'r> QueueRestore<'r> {
             return Ok(false);
         }
 
-        // A list has no status if the coordinator is slow.
+        // Describe the queue, because the queue list omits the status if the coordinator is slow.
         let status = self.retry.call(async || self.client.describe_queue(&queue.name).await).await?.status;
         Ok(status.is_some_and(|it| it.totals.acknowledged == 0 && it.totals.lost == 0 && it.leased == 0))
     }

@@ -1,4 +1,4 @@
-//! `backup restore`. Each step can be repeated, so the same command continues an interrupted restore.
+//! Implements `backup restore`. Each step is idempotent, so running the command again resumes an interrupted restore.
 //!
 //! ```text
 //!   check all ─> close the topics ─> accounts, configs ─> records ─> groups, queues ─> open the topics
@@ -30,44 +30,45 @@ use crate::invocation::Invocation;
 const DELETING_CONFIGS: [&str; 5] =
     ["cleanup.policy", "delete.retention.ms", "queue.hold.ms", "retention.bytes", "retention.ms"];
 const NEVER_SAVED: &str =
-    "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";
+    "a backup does not include group members, producer names, idempotency keys, audit events or node configs";
 
 type ConfigChange = BTreeMap<String, Option<String>>;
 
-/// The result for one topic.
+/// What `backup restore` reports for one topic.
 #[derive(Debug, Serialize)]
 struct Restored {
     topic: String,
     /// The topic's name in the backup.
     from: String,
     partitions: usize,
-    /// Whether this run has created the topic.
+    /// Whether this restore created the topic.
     created: bool,
-    /// Written by this run.
+    /// The number of records that this restore wrote to the topic.
     written_records: u64,
     written_bytes: u64,
-    /// The groups that have got their offsets.
+    /// The number of groups whose offsets were restored.
     groups: usize,
     #[serde(skip)]
     found: TargetState,
 }
 
-/// What the cluster has of a topic.
+/// How much of a backed-up topic already exists in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TargetState {
     Nothing,
-    /// A topic with some records of the backup, or with none.
+    /// The topic is empty, or contains only some of the backup's records.
     Part,
-    /// The topic that was backed up, which has lost its last records.
+    /// The original topic still exists, but has lost its last records.
     ShortOriginal,
-    /// The topic that was backed up, or its finished restore.
+    /// The topic in the cluster needs no records from the backup: it is the original topic, or was already fully
+    /// restored.
     All,
 }
 
 struct Plan<'b> {
     target: Target<'b>,
     found: TargetState,
-    /// Whether this run has closed the topic.
+    /// Whether this restore has closed the topic to clients, and must reopen it at the end.
     is_closed: bool,
 }
 
@@ -77,7 +78,7 @@ struct Run<'r> {
     output: &'r Output,
     folder: &'r Folder,
     backup: &'r Backup,
-    /// `None` if the caller may not describe the cluster.
+    /// The cluster that is being restored to; `None` if the caller has no permission to describe it.
     cluster: Option<ClusterDescription>,
     upload: Upload<'r>,
 }
@@ -96,7 +97,10 @@ pub(super) async fn run(
     let backup = &verify::finished(folder, output)?;
     let names = matching(backup.topics.keys().map(String::as_str), patterns, "in the backup")?;
     if let (Some(new_name), true) = (new_name, names.len() != 1) {
-        return Err(Failure::Usage(format!("{} topics cannot all be restored as {new_name}: name one", names.len())));
+        return Err(Failure::Usage(format!(
+            "{} topics cannot all be restored as {new_name}: name one topic when you use --as",
+            names.len()
+        )));
     }
     let is_whole = patterns.is_empty() && new_name.is_none();
 
@@ -107,7 +111,7 @@ pub(super) async fn run(
     let upload = Upload::new(client.clone(), retry, Progress::new(None, !output.is_quiet()));
     let mut run = Run { client, retry, output, folder, backup, cluster, upload };
 
-    // All is checked before anything is written.
+    // Check everything before writing anything.
     run.check_access().await?;
     let export = run.chosen_accounts(options, is_whole)?;
     check_files(folder, backup, &names)?;
@@ -172,7 +176,8 @@ impl Run<'_> {
         self.output.warning(&format!("not restored: {what}"));
     }
 
-    /// Refuses to give protected records to a node that serves everybody.
+    /// Rejects the restore if the backed-up cluster required credentials and the target node does not, because anyone
+    /// could then read the records.
     async fn check_access(&self) -> Result<(), Failure> {
         let is_protected = match self.backup.access {
             Some(AccessMode::Closed) => true,
@@ -182,13 +187,15 @@ impl Run<'_> {
         if is_protected && accounts::is_open(self.client, self.retry).await? {
             let reason = "the backup is of a cluster with accounts, and this node needs no credentials";
             return Err(Failure::Local(format!(
-                "{reason}: start all nodes with auth.required=true, and restore with their first key"
+                "{reason}: start all nodes with auth.required=true, and pass their first API key to the restore with \
+                 --token"
             )));
         }
         Ok(())
     }
 
-    /// The accounts to restore.
+    /// Returns the decrypted accounts (users, keys, ACLs and quotas) to restore. Returns `None` if the backup has none,
+    /// if they are skipped, or if they came from the target cluster itself, whose accounts are newer.
     fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
         let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
         let had_accounts = self.backup.access.is_some_and(|access| access != AccessMode::Open);
@@ -203,7 +210,7 @@ impl Run<'_> {
             None if options.without_accounts || !is_whole => "no --key-file is given",
             None => {
                 return Err(Failure::Usage(
-                    "the backup has accounts: give their key with --key-file, or --without-accounts".to_owned(),
+                    "the backup has accounts: pass their key with --key-file, or use --without-accounts".to_owned(),
                 ));
             }
         };
@@ -304,7 +311,7 @@ impl Run<'_> {
         Ok((restored, refusal))
     }
 
-    /// Creates a topic if it is missing, and closes it for clients.
+    /// Creates a topic if it is missing, and blocks client access to it until the restore finishes.
     async fn close(&self, plan: &Plan<'_>) -> Result<(), Failure> {
         let Self { client, retry, .. } = *self;
         let Target { name, backup, .. } = plan.target;
@@ -319,10 +326,11 @@ impl Run<'_> {
 
         let topic = self.describe(name).await?;
         if topic.topic_id != backup.topic_id {
-            self.output.note(&format!("topic {name} has a new id, because another topic has that of the backup"));
+            self.output.note(&format!("topic {name} has a new id, because another topic uses its original id"));
         }
 
-        // The topic had the built-in defaults for what the backup lacks. This cluster's could delete its records.
+        // Configs that are absent from the backup had their built-in defaults. Inheriting this cluster's values instead
+        // could delete the topic's records.
         let inherited =
             topic.config.iter().filter(|(key, own)| own.source == "cluster" && !backup.config.contains_key(*key));
         let deleting = inherited.filter(|(key, _)| DELETING_CONFIGS.contains(&key.as_str()));
@@ -334,7 +342,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Warns of the settings that a topic will not get. `present` is the topic that has its name now.
+    /// Warns about saved settings that will not be restored. `present` is the existing topic with the same name.
     fn warn_of_settings(&self, Target { name, backup, .. }: Target<'_>, present: Option<&TopicDescription>) {
         if let Some(saved) = backup.replication_factor {
             let possible = self.cluster.as_ref().map_or(saved, brokers).min(saved);
@@ -351,8 +359,9 @@ impl Run<'_> {
         }
     }
 
-    /// The configs that a new cluster has not set itself. They could delete the records of other topics, so it gets
-    /// them only with `is_alone`, which means that it has none.
+    /// Returns the backup's cluster configs to apply to the target cluster, omitting any that the target has set
+    /// itself. Configs such as retention could delete records in unrelated topics, so none is applied unless the target
+    /// is a new cluster without other topics (`is_alone`).
     async fn plan_cluster_config(&self, is_alone: bool) -> Result<ConfigChange, Failure> {
         let Self { client, retry, backup, .. } = *self;
         if backup.cluster_config.is_empty() {
@@ -373,7 +382,8 @@ impl Run<'_> {
         Ok(change)
     }
 
-    /// Writes the records of a topic, and then the offsets of its groups.
+    /// Restores a topic's records. Then restores the groups' committed offsets in it, unless the topic is restored
+    /// under a new name.
     async fn fill(&mut self, plan: &Plan<'_>) -> Result<Restored, Failure> {
         let Self { client, retry, output, .. } = *self;
         let Target { from, name, backup } = plan.target;

@@ -1,4 +1,4 @@
-//! Repeats calls while a node does not answer.
+//! Retries the requests of a backup or restore while the node is unavailable.
 
 use std::time::Duration;
 
@@ -10,20 +10,20 @@ use tokio::time::Instant;
 
 use crate::invocation::Invocation;
 
-/// How long a failing call is repeated without `--timeout`.
+/// How long a failing request is retried if `--timeout` is not given.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-/// The first pause between two attempts, and the longest.
+/// The initial and the maximum backoff between attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// How long a failing call is repeated.
+/// How long a failing request is retried.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetryLimit<'s> {
     output: &'s Output,
     pub(super) timeout: Duration,
 }
 
-/// Failed attempts in a row.
+/// Tracks consecutive failed attempts.
 #[derive(Debug)]
 pub(super) struct Attempts<'s> {
     limit: RetryLimit<'s>,
@@ -36,12 +36,12 @@ impl<'s> RetryLimit<'s> {
         Self { output: &invocation.output, timeout: invocation.timeout().unwrap_or(TIMEOUT_DEFAULT) }
     }
 
-    /// Starts a new row of attempts.
+    /// Starts a new series of attempts.
     pub(super) fn attempts(self) -> Attempts<'s> {
         Attempts { limit: self, since: Instant::now(), pause: PAUSE_MIN }
     }
 
-    /// Repeats `call` until it succeeds, fails for good, or the time is up.
+    /// Retries `call` until it succeeds, fails permanently, or the timeout expires.
     pub(super) async fn call<T>(self, mut call: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Failure> {
         let mut attempts = self.attempts();
         loop {
@@ -55,10 +55,10 @@ impl<'s> RetryLimit<'s> {
 }
 
 impl Attempts<'_> {
-    /// Waits before the next attempt, longer each time.
+    /// Waits before the next attempt, with an increasing backoff.
     ///
     /// # Errors
-    /// `error`, if the time is up.
+    /// Returns `error` if the time limit for retries has passed.
     pub(super) async fn pause(&mut self, error: Error) -> Result<(), Failure> {
         if self.since.elapsed() >= self.limit.timeout {
             return Err(error.into());
@@ -72,7 +72,7 @@ impl Attempts<'_> {
     }
 }
 
-/// Makes `None` of a problem with one of these codes.
+/// Converts an error whose code is in `codes` to `Ok(None)`.
 pub(super) fn unless<T>(codes: &[ErrorCode], result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(Failure::Client(Error::Problem(problem)))

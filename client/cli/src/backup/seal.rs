@@ -1,4 +1,4 @@
-//! The encryption of the accounts in a backup.
+//! Encrypts and decrypts a backup's accounts file, which has this layout:
 //!
 //! ```text
 //!   version 1 (1 byte) │ salt (32) │ ChaCha20-Poly1305 of the content │ tag (16)
@@ -16,27 +16,28 @@ use ring::pbkdf2;
 
 const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 33;
-/// The key may be a passphrase. OWASP's Password Storage Cheat Sheet names this number for the function.
+/// The PBKDF2 iteration count that OWASP's Password Storage Cheat Sheet recommends. The key may be a passphrase.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 const KEY_BYTES_MIN: usize = 16;
 pub(super) const KEY_BYTES_MAX: usize = 4_096;
 
-/// The operator's key.
+/// The key that the operator supplies with `--key-file`.
 pub(super) struct Key(Vec<u8>);
 
 impl Key {
-    /// Takes the bytes of a file, without white space at its ends.
+    /// Creates a key from a file's content, ignoring leading and trailing white space.
     pub(super) fn new(file: &[u8]) -> Result<Self, String> {
         let key = file.trim_ascii();
         if key.len() < KEY_BYTES_MIN || file.len() > KEY_BYTES_MAX {
             return Err(format!(
-                "a key has {KEY_BYTES_MIN} to {KEY_BYTES_MAX} bytes; `head -c 32 /dev/urandom | base64` makes one"
+                "the key must be {KEY_BYTES_MIN} to {KEY_BYTES_MAX} bytes long; create one with \
+                 `head -c 32 /dev/urandom | base64`"
             ));
         }
         Ok(Self(key.to_vec()))
     }
 
-    /// Encrypts. `None` if the system has no random bytes.
+    /// Encrypts `content`. Returns `None` if the system's random number generator fails.
     pub(super) fn seal(&self, mut content: Vec<u8>) -> Option<Vec<u8>> {
         let mut head = [VERSION; HEAD_BYTES];
         getrandom::fill(&mut head[1..]).ok()?;
@@ -45,7 +46,7 @@ impl Key {
         Some([&head[..], &content].concat())
     }
 
-    /// Decrypts in place. `None` for another key, and for changed bytes.
+    /// Decrypts in place. Returns `None` if the key is wrong or the data was modified.
     pub(super) fn open<'s>(&self, sealed: &'s mut [u8]) -> Option<&'s [u8]> {
         let (head, content) = sealed.split_first_chunk_mut()?;
         Some(self.cipher(head)?.open_in_place(nonce(), Aad::from(*head), content).ok()?)
@@ -67,7 +68,7 @@ fn nonce() -> Nonce {
 mod tests {
     use super::*;
 
-    /// Only the same key opens a file, and only an unchanged one. No two files are encrypted alike.
+    /// Decryption requires the right key and an unmodified file. Encrypting twice gives different results.
     #[test]
     fn only_the_key_opens_the_file() {
         let key = Key::new(b"sixteen bytes or more\n").unwrap();

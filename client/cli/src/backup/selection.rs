@@ -1,13 +1,13 @@
-//! The topics that the patterns on the command line select, and the nodes that can store them.
+//! Selects topics by the patterns on the command line, and counts the nodes that can store them.
 
 use tidegate_client::ClusterDescription;
 use tidegate_transfer::failure::Failure;
 
-/// Returns the names that match any of `patterns`, sorted; all names if there are no patterns. `place` says where the
-/// names come from.
+/// Returns the topic names that match any of `patterns`, sorted; all names if there are no patterns. `place` is a
+/// phrase for the error message, such as "in the backup".
 ///
 /// # Errors
-/// [`Failure::Usage`] for an invalid pattern, [`Failure::NotFound`] for one that matches no name.
+/// [`Failure::Usage`] for an invalid pattern, [`Failure::NotFound`] for a pattern that matches no name.
 pub(super) fn matching<'n>(
     names: impl Iterator<Item = &'n str> + Clone,
     patterns: &[String],

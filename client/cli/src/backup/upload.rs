@@ -1,5 +1,5 @@
-//! Writes the batches of a backup at their old offsets. The end of a partition shows the progress of its restore, so an
-//! interrupted restore continues there.
+//! Writes a backup's batches to a topic at their original offsets. A partition's end offset shows how much has been
+//! restored, so an interrupted restore resumes from there.
 
 use bytes::{Bytes, BytesMut};
 use tidegate_client::{Client, Error, Fetch, StartPosition, TopicDescription};
@@ -12,12 +12,12 @@ use super::folder::Folder;
 use super::manifest::{PartitionBackup, TopicBackup, partition_name};
 use super::retry::RetryLimit;
 
-/// The size of a request, unless a single batch is larger.
+/// The maximum size of a request that uploads batches, unless a single batch is larger.
 const REQUEST_BYTES: usize = 4 << 20;
-/// Batches in one request.
+/// The maximum number of batches in one request.
 const REQUEST_BATCHES: usize = 1_000;
 
-/// A topic in the backup, and its name on the node.
+/// A topic in the backup, and the name under which it is restored.
 #[derive(Clone, Copy)]
 pub(super) struct Target<'b> {
     pub(super) from: &'b str,
@@ -25,7 +25,7 @@ pub(super) struct Target<'b> {
     pub(super) backup: &'b TopicBackup,
 }
 
-/// A partition in the backup, and its target.
+/// A partition in the backup, and the topic partition that it is restored to.
 #[derive(Clone, Copy)]
 struct PartitionUpload<'t> {
     folder: &'t Folder,
@@ -40,14 +40,15 @@ pub(super) struct Upload<'r> {
     client: Client,
     retry: RetryLimit<'r>,
     pub(super) progress: Progress,
-    /// Batches in one request. The number decreases if the node refuses a request as too large after decompression.
+    /// The current limit on batches per request. It is lowered if the node rejects a request as too large after
+    /// decompression.
     request_batches: usize,
-    /// Written so far.
+    /// Records written so far.
     pub(super) records: u64,
     pub(super) bytes: u64,
 }
 
-/// Returns the batch with a record at `offset`. `None` if there is no batch, or if it has no records.
+/// Returns the backup's record batch that covers `offset`; `None` if there is none, or if that batch is empty.
 fn batch_at(place: PartitionUpload<'_>, offset: u64) -> Result<Option<StoredBatch>, Failure> {
     let Some(file) = place.backup.files.iter().find(|file| (file.base_offset..file.end_offset).contains(&offset))
     else {
@@ -78,7 +79,8 @@ impl<'r> Upload<'r> {
         Self { client, retry, progress, request_batches: REQUEST_BATCHES, records: 0, bytes: 0 }
     }
 
-    /// Refuses a topic that has other records than the backup. Returns whether it has them all.
+    /// Rejects an existing topic whose records differ from the backup's. Returns whether the topic already contains all
+    /// of the backup's records.
     pub(super) async fn check(
         &mut self,
         folder: &Folder,
@@ -96,7 +98,7 @@ impl<'r> Upload<'r> {
             )));
         }
         for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
-            // Retention goes on during a restore.
+            // Retention keeps deleting records during a restore.
             let there = found.partitions.iter().find(|one| one.partition == partition && !found.restoring);
             // Records are only written at a partition's end, so records that were deleted at its start cannot be
             // restored.
@@ -118,7 +120,7 @@ impl<'r> Upload<'r> {
         Ok(is_complete)
     }
 
-    /// Writes the records that a topic lacks.
+    /// Uploads the backup's records that the target topic does not have yet.
     pub(super) async fn topic(&mut self, folder: &Folder, target: Target<'_>) -> Result<(), Failure> {
         for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
             let directory = partition_name(target.from, partition as usize);
@@ -128,10 +130,11 @@ impl<'r> Upload<'r> {
         Ok(())
     }
 
-    /// Returns the offset up to which the partition is restored.
+    /// Returns the target partition's high watermark, which is the offset at which the restore continues.
     ///
     /// # Errors
-    /// [`Failure::Local`] if the partition has other records.
+    /// [`Failure::Local`] if the partition extends beyond the backup, has an open transaction, or ends with a batch
+    /// that differs from the backup's.
     async fn reached(&mut self, place: PartitionUpload<'_>) -> Result<u64, Failure> {
         let PartitionUpload { topic, partition, backup, .. } = place;
         let client = &self.client;
@@ -152,12 +155,12 @@ impl<'r> Upload<'r> {
         let wanted = batch_at(place, latest - 1)?;
         let ends_there = wanted.as_ref().is_none_or(|batch| batch.header.last_offset().get() + 1 == latest);
         if earliest == latest {
-            // All its records were deleted.
+            // All of the partition's records were deleted.
             return if ends_there { Ok(latest) } else { Err(foreign()) };
         }
         let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(latest - 1) };
         let found = self.retry.call(async || client.fetch_batches(topic, partition, &fetch).await).await?;
-        // The topic may be the original, with its transactions.
+        // The topic may be the original, which still contains transaction markers.
         let last = found.batches().flatten().find(|batch| !batch.header.is_control());
         let is_ours = match (&wanted, last) {
             (Some(wanted), Some(last)) => ends_there && last.is_copy_of(wanted),
@@ -168,7 +171,8 @@ impl<'r> Upload<'r> {
         if is_ours { Ok(latest) } else { Err(foreign()) }
     }
 
-    /// Whether the last record of a partition that ends with a marker is the backup's last record before `end`.
+    /// For a partition that ends with a transaction marker, returns whether its last record matches the backup's last
+    /// record before `end`.
     async fn has_records_before(&self, place: PartitionUpload<'_>, end: u64) -> Result<bool, Failure> {
         let fetch = Fetch { from: StartPosition::Tail(1), max_bytes: Some(1), ..Fetch::default() };
         let found = self.retry.call(async || self.client.fetch_batches(place.topic, place.partition, &fetch).await);
@@ -212,7 +216,7 @@ impl<'r> Upload<'r> {
         Ok(())
     }
 
-    /// Writes the batches from `next` on, and advances `next` with each acknowledgement.
+    /// Uploads the backup's record batches from offset `next` on, and advances `next` as the node acknowledges them.
     async fn write_from(&mut self, place: PartitionUpload<'_>, next: &mut u64) -> Result<(), Stopped> {
         let mut request = Request::default();
         let begun_at = *next;
@@ -242,13 +246,16 @@ impl<'r> Upload<'r> {
         Ok(())
     }
 
-    /// Writes an empty batch for offsets without records, up to `end` or the limit of a request.
+    /// Writes an empty record batch, so that the restored partition skips offsets for which the backup has no records.
+    /// The batch covers the offsets from `next` up to `end`, or up to the limit on how many offsets one request may
+    /// span.
     async fn send_empty(&mut self, place: PartitionUpload<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
         let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
         let batch = Offset::new(*next)
             .zip(Offset::new(last))
             .and_then(|(first, last)| StoredBatch::without_records(first, last));
-        let batch = batch.ok_or_else(|| Failure::Local(format!("there are no offsets from {next} to {last}")))?;
+        let batch =
+            batch.ok_or_else(|| Failure::Local(format!("cannot restore the invalid offset range {next} to {last}")))?;
         let mut request = Request::default();
         request.push(&batch);
         self.send(place, next, request).await
@@ -281,12 +288,12 @@ impl<'r> Upload<'r> {
     }
 }
 
-/// The number of offsets of a request that begins at `next` and ends with `batch`.
+/// Returns how many offsets a request would span if it began at offset `next` and ended with `batch`.
 fn reach(next: u64, batch: &StoredBatch) -> u64 {
     (batch.header.last_offset().get() + 1).saturating_sub(next)
 }
 
-/// The advice for a topic that already exists.
+/// Returns the advice that is added to the error message if an existing topic conflicts with the restore.
 fn advice(topic: &str) -> String {
     format!(": restore under another name (`--as NAME`), or delete it first (`tidegate topic delete {topic}`)")
 }
@@ -296,7 +303,7 @@ struct Request {
     bytes: BytesMut,
     batches: usize,
     records: u64,
-    /// The offset behind the last batch.
+    /// The offset after the last batch.
     end: u64,
 }
 
@@ -309,7 +316,7 @@ impl Request {
     }
 }
 
-/// Why writing has stopped.
+/// Why the upload of a partition's batches stopped early.
 enum Stopped {
     /// A permanent error.
     Failed(Failure),

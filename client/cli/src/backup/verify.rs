@@ -1,5 +1,5 @@
-//! `backup verify`: checks that every file exists and matches the manifest, every batch is complete, and offsets
-//! increase.
+//! Implements `backup verify`, which checks that every file exists and matches the manifest, that every batch is
+//! complete, and that offsets increase.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use super::manifest::{Backup, BatchFile, PartitionBackup};
 pub(super) struct Finding {
     /// The path within the backup's folder.
     file: String,
-    /// The number of valid bytes.
+    /// The byte position in the file at which the damage was found.
     position: u64,
     reason: String,
 }
@@ -96,7 +96,7 @@ pub(super) fn finished(folder: &Folder, output: &Output) -> Result<Backup, Failu
             ));
             Ok(backup)
         }
-        (None, Ok(None)) => Err(Failure::NotFound(format!("{path}: there is no backup"))),
+        (None, Ok(None)) => Err(Failure::NotFound(format!("{path}: there is no backup in this directory"))),
         (None, _) => Err(Failure::Local(format!(
             "the backup in {path} was interrupted before it was complete: `tidegate backup create {path}` continues it"
         ))),
@@ -122,7 +122,7 @@ pub(super) fn damage(folder: &Folder, partition: &str, found: &PartitionBackup) 
     found.files.iter().filter_map(check).collect()
 }
 
-/// Returns the number of valid bytes and the error of a damaged file.
+/// Checks one backup file. If it is damaged, the error contains the byte position and a description of the damage.
 fn check_file(folder: &Folder, partition: &str, file: &BatchFile) -> Result<(), (u64, String)> {
     let mut reader = folder.open(partition, &file.name).map_err(|reason| (0, reason))?;
     let mut next = file.base_offset;
@@ -137,7 +137,7 @@ fn check_file(folder: &Folder, partition: &str, file: &BatchFile) -> Result<(), 
         let first = batch.header.first_offset().get();
         let last = batch.header.last_offset().get();
         if first < next || batches == 0 && first != next {
-            return Err(at(format!("the batch begins at offset {first}, and {next} comes next")));
+            return Err(at(format!("the batch begins at offset {first}, but {next} was expected")));
         }
         next = last + 1;
         batches += 1;
@@ -149,13 +149,13 @@ fn check_file(folder: &Folder, partition: &str, file: &BatchFile) -> Result<(), 
         return Err((
             bytes,
             format!(
-                "it ends with {bytes} bytes before offset {next}, and had {wanted} bytes up to offset {}",
+                "the file ends with {bytes} bytes before offset {next}, but should have {wanted} bytes up to offset {}",
                 file.end_offset
             ),
         ));
     }
     if reader.xxh3() != file.xxh3 {
-        return Err((0, "its checksum does not match".to_owned()));
+        return Err((0, "the file's checksum does not match the manifest".to_owned()));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The arguments of `bench`, and which of them can be combined.
+//! Defines the arguments of `bench`, and validates their combinations.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tidegate_types::{Codec, Limits};
 
 /// The duration of a run without `--duration` and `--records`.
 const DURATION_DEFAULT: Duration = Duration::from_secs(5);
-/// The most concurrent requests of all connections.
+/// The maximum number of concurrent requests across all connections.
 const IN_FLIGHT_MAX: usize = 4096;
 /// The arguments of all benchmarks.
 #[derive(Debug, Clone, Args)]
@@ -21,10 +21,10 @@ pub(crate) struct Load {
     /// Use this topic and keep it [default: a new topic bench-…, deleted at the end]
     #[arg(long, value_name = "NAME", conflicts_with_all = ["partitions", "durability"])]
     pub(crate) topic: Option<String>,
-    /// Keep the new topic
+    /// Do not delete the new topic after the run
     #[arg(long)]
     pub(crate) keep: bool,
-    /// Partitions of the new topic
+    /// Number of partitions of the new topic
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) partitions: u32,
     /// Durability of the new topic
@@ -36,13 +36,13 @@ pub(crate) struct Load {
     /// Concurrent requests on each connection; more than 1 uses HTTP/2
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=200))]
     pub(crate) in_flight: u16,
-    /// Send at a fixed rate, in records per second; latency is then measured from the time when a request was due
+    /// Send at a fixed rate, in records per second. Latency is then measured from each request's scheduled send time
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
     /// How long to measure [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) duration: Option<Duration>,
-    /// Time before the measurement, which does not count
+    /// How long to run before the measurement starts
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration_or_zero)]
     pub(crate) warmup: Duration,
     /// Stop after this number of records
@@ -51,10 +51,10 @@ pub(crate) struct Load {
     /// Size of a record's value in bytes
     #[arg(long, default_value_t = 1024, value_name = "N")]
     pub(crate) record_bytes: usize,
-    /// Records in each request or page [default: 100, or 1 with raw]
+    /// Number of records in each produce request or fetch response [default: 100, or 1 with --form raw]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) records_per_request: Option<u32>,
-    /// Format of requests and pages
+    /// Format of produce requests and fetch responses
     #[arg(long, value_enum, default_value_t = ValueShape::Json, value_name = "FORM")]
     pub(crate) form: ValueShape,
     /// Compression of batches: none, gzip, snappy, lz4 or zstd
@@ -74,7 +74,7 @@ pub(crate) struct Load {
     pub(crate) result: Option<PathBuf>,
 }
 
-/// What an acknowledgement covers.
+/// The durability that an acknowledgement guarantees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum DurabilityName {
@@ -106,16 +106,16 @@ fn codec(name: &str) -> Result<Codec, String> {
     Codec::ALL
         .into_iter()
         .find(|codec| codec_name(*codec) == name)
-        .ok_or_else(|| format!("it must be one of {}", known()))
+        .ok_or_else(|| format!("the codec must be one of {}", known()))
 }
 
 impl Load {
-    /// The number of records in a request or page.
+    /// The number of records in each produce request or fetch response.
     pub(crate) fn records_per_request(&self) -> u32 {
         self.records_per_request.unwrap_or(if self.form == ValueShape::Raw { 1 } else { 100 })
     }
 
-    /// The duration of the run, unless the number of records ends it.
+    /// The duration of the run; `None` if only `--records` limits it.
     pub(crate) fn duration(&self) -> Option<Duration> {
         self.duration.or(if self.records.is_none() { Some(DURATION_DEFAULT) } else { None })
     }
@@ -131,7 +131,7 @@ impl Load {
             return refuse("--form raw needs --records-per-request 1".to_owned());
         }
         if fetches && !matches!(self.form, ValueShape::Json | ValueShape::Batches) {
-            return refuse("this needs --form json or --form batches".to_owned());
+            return refuse("a benchmark that reads needs --form json or --form batches".to_owned());
         }
         if self.codec != Codec::None && self.form != ValueShape::Batches {
             return refuse("--codec needs --form batches".to_owned());
@@ -141,13 +141,14 @@ impl Load {
         }
         if self.record_bytes < VALUE_BYTES_MIN {
             return refuse(format!(
-                "--record-bytes must be at least {VALUE_BYTES_MIN}, because each value has a stamp"
+                "--record-bytes must be at least {VALUE_BYTES_MIN}, because each value contains its send time"
             ));
         }
         let body = self.record_bytes.saturating_mul(self.records_per_request() as usize);
         if body > limits.body_bytes / 2 {
             return refuse(format!(
-                "a request would have {body} bytes of values: at most {} are possible here",
+                "a request would have {body} bytes of values: at most {} are possible; lower --record-bytes or \
+                 --records-per-request",
                 limits.body_bytes / 2
             ));
         }
@@ -163,6 +164,6 @@ fn duration_or_zero(text: &str) -> Result<Duration, String> {
 fn duration(text: &str) -> Result<Duration, String> {
     parse_positive_duration(text).and_then(|duration| {
         let day = Duration::from_secs(24 * 60 * 60);
-        if duration <= day { Ok(duration) } else { Err("it must be at most one day".to_owned()) }
+        if duration <= day { Ok(duration) } else { Err("the duration must be at most one day".to_owned()) }
     })
 }

@@ -1,4 +1,4 @@
-//! Files with results. They are replaced atomically and read with a limit.
+//! Reads and writes benchmark result files. Writes are atomic, and reads have a size limit.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_transfer::bench::integrity::{ALGORITHM, Digests, PartitionDigest};
 use tidegate_transfer::failure::Failure;
 
-/// The limit for a result. It is larger than any valid one.
+/// The size limit for a result file, which is larger than any valid result.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Writes a result to `path`.
@@ -38,10 +38,10 @@ struct WrittenIntegrity {
     partitions: Vec<PartitionDigest>,
 }
 
-/// Reads the acknowledged records in the result at `path`.
+/// Reads the offset ranges and hashes of the acknowledged records from the benchmark result file at `path`.
 ///
 /// # Errors
-/// A message with the path if the file is not a result, or has no acknowledged records.
+/// A message with the path if the file is not a benchmark result, or lists no acknowledged records.
 pub(crate) fn read(path: &Path) -> Result<Digests, Failure> {
     let fail = |reason: &dyn std::fmt::Display| {
         Failure::Local(format!("{} is not a result that can be compared: {reason}", path.display()))
@@ -50,11 +50,11 @@ pub(crate) fn read(path: &Path) -> Result<Digests, Failure> {
     File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut text)).map_err(|error| fail(&error))?;
     let ResultFile { integrity } = serde_json::from_slice(&text).map_err(|error| fail(&error))?;
     if integrity.algorithm != ALGORITHM {
-        return Err(fail(&format!("its hashes are '{}', this version makes '{ALGORITHM}'", integrity.algorithm)));
+        return Err(fail(&format!("it uses the hash '{}', but this version uses '{ALGORITHM}'", integrity.algorithm)));
     }
     let digests = Digests::from_list(integrity.partitions).map_err(|reason| fail(&reason))?;
     if digests.records() == 0 {
-        return Err(fail(&"nothing was acknowledged in it"));
+        return Err(fail(&"it lists no acknowledged records"));
     }
     Ok(digests)
 }

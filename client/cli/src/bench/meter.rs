@@ -10,7 +10,7 @@ pub(crate) struct Meter {
     cpu: Duration,
 }
 
-/// Elapsed time, and CPU time in it.
+/// The elapsed time, and the CPU time used during that period.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CpuUsage {
     pub(crate) elapsed: Duration,
@@ -28,7 +28,7 @@ impl Meter {
 }
 
 impl CpuUsage {
-    /// The CPU time as a share of one core.
+    /// CPU time divided by elapsed time; 1 means one fully used core.
     pub(crate) fn utilization(self) -> f64 {
         if self.elapsed.is_zero() { 0.0 } else { self.cpu.as_secs_f64() / self.elapsed.as_secs_f64() }
     }

@@ -1,4 +1,4 @@
-//! `bench produce|consume|e2e|mixed`: measures a node over HTTP, and checks that acknowledged records can be read.
+//! Implements the `bench` commands, which measure a node over HTTP and check that acknowledged records can be read.
 //!
 //! ```text
 //!   schedule ──due──> produce ──POST──> node ──> acknowledged: a latency, and a sum of hashes (integrity)
@@ -6,8 +6,8 @@
 //!    open loop)
 //! ```
 //!
-//! Everything runs on one thread. If the node is on the same machine, they share it, so the result has the CPU time of
-//! this process.
+//! Everything runs on one thread. The benchmark competes for CPU time with a node on the same machine, so the result
+//! reports the CPU time of this process.
 //!
 //! | module | subject |
 //! |---|---|
@@ -31,16 +31,16 @@ use arguments::Load;
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum BenchCommand {
-    /// Write records: throughput, and latency of acknowledgements
+    /// Measure write throughput and acknowledgement latency
     #[command(after_help = PRODUCE_EXAMPLES)]
     Produce(Box<Load>),
-    /// Read existing records: throughput, and latency of pages
+    /// Measure read throughput and fetch latency
     #[command(after_help = CONSUME_EXAMPLES)]
     Consume(Box<ConsumeArguments>),
     /// Measure the time from sending a record to its arrival at a waiting consumer
     #[command(after_help = E2E_EXAMPLES)]
     E2e(Box<Load>),
-    /// Write and read at the same time
+    /// Measure writing and reading at the same time
     #[command(after_help = "Examples:\n  tidegate bench mixed --rate 5000 --duration 30s")]
     Mixed(Box<Load>),
 }
@@ -59,7 +59,8 @@ const E2E_EXAMPLES: &str = "Examples:
 pub(crate) struct ConsumeArguments {
     #[command(flatten)]
     load: Load,
-    /// Check that the topic has all records that this result of `bench produce` lists as acknowledged; needs --topic
+    /// Check that the topic contains every acknowledged record listed in this result file of `bench produce`; requires
+    /// --topic
     #[arg(long, value_name = "FILE", requires = "topic")]
     verify: Option<PathBuf>,
 }

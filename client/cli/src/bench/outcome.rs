@@ -1,4 +1,4 @@
-//! The result of a benchmark, as an object with stable names and as text.
+//! Defines a benchmark's result, and formats it as text or as JSON with stable field names.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) struct Outcome {
     pub(crate) tidegate_version: &'static str,
     pub(crate) server: String,
     pub(crate) topic: String,
-    /// Whether the topic was kept.
+    /// Whether the benchmark's topic was kept instead of being deleted at the end.
     pub(crate) topic_kept: bool,
     pub(crate) settings: Settings,
     /// Counters of produce requests.
@@ -25,18 +25,18 @@ pub(crate) struct Outcome {
     /// Counters of fetches.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) consume: Option<Counts>,
-    /// Counters of records, from their due time until a consumer received them.
+    /// Statistics for the time from each record's scheduled send until a consumer received it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) end_to_end: Option<Counts>,
-    /// Requests that were due and never sent, because all connections were busy.
+    /// The number of requests that `--rate` scheduled but that were never sent, because all connections were busy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unsent_requests: Option<u64>,
-    /// Acknowledged records that were not received in time.
+    /// The number of acknowledged records that the benchmark's consumers did not receive before the timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unseen_records: Option<u64>,
     /// The CPU time of this process during the run.
     pub(crate) client_cpu_seconds: f64,
-    /// The same as a share of one core. Near 1 the client was the limit.
+    /// The client's CPU time divided by elapsed time. A value near 1 means that the client was the bottleneck.
     pub(crate) client_cpu_usage: f64,
     /// The error that ended the run early.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,10 +49,10 @@ pub(crate) struct Outcome {
 pub(crate) struct Settings {
     connections: u16,
     in_flight: u16,
-    /// Only with `--rate`.
+    /// The value of `--rate`, if given.
     #[serde(skip_serializing_if = "Option::is_none")]
     rate: Option<u64>,
-    /// Whether latencies start when a request is due instead of when it is sent.
+    /// Whether latency is measured from each request's scheduled send time instead of its actual send time.
     corrected_for_coordinated_omission: bool,
     form: ValueShape,
     codec: &'static str,
@@ -72,12 +72,12 @@ pub(crate) struct Settings {
 #[derive(Debug, Serialize)]
 pub(crate) struct Integrity {
     pub(crate) status: IntegrityStatus,
-    /// Why there was no comparison, or the differences.
+    /// The differences found, or the reason why the comparison was skipped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) reasons: Vec<String>,
     algorithm: &'static str,
     records: u64,
-    /// The acknowledged records.
+    /// The offset ranges and hash of the acknowledged records in each partition.
     partitions: Vec<PartitionDigest>,
 }
 
@@ -117,7 +117,7 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl Integrity {
-    /// The result without a comparison.
+    /// Returns the result to report when the stored records were not compared with the acknowledged records.
     pub(crate) fn not_checked(acknowledged: &Digests, reason: &str) -> Self {
         Self::new(acknowledged, IntegrityStatus::NotChecked, vec![reason.to_owned()])
     }

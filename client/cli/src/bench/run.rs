@@ -1,4 +1,4 @@
-//! A complete run: creates the topic, measures, compares the records, and deletes the topic.
+//! Runs one benchmark: creates the topic, measures, verifies the stored records, and deletes the topic.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,13 +29,13 @@ use super::meter::{CpuUsage, Meter};
 use super::outcome::{Integrity, IntegrityStatus, Outcome, Settings};
 use crate::invocation::Invocation;
 
-/// The time limit of a request.
+/// The timeout for a request.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-/// The number of records in a topic that is filled for consumers.
+/// The number of records written to a new topic before a consume benchmark.
 const FILL_RECORDS: u64 = 200_000;
-/// The size of a request that fills a topic.
+/// The size of each produce request that fills the topic before a consume benchmark.
 const FILL_BODY_BYTES: usize = 256 << 10;
-/// The size of a measured page, and of one for the comparison.
+/// The fetch size during the measurement, and the fetch size for verifying records.
 const PAGE_BYTES: usize = 1 << 20;
 const COMPARE_BYTES: usize = 8 << 20;
 
@@ -68,7 +68,7 @@ struct RunResults {
     unsent_requests: Option<u64>,
     unseen_records: Option<u64>,
     acknowledged: Digests,
-    /// The comparison, if it was made before the measurement.
+    /// The result of comparing stored with acknowledged records, if that check ran before the measurement.
     integrity: Option<Integrity>,
     ended_early: Option<Error>,
     stopped_by: Option<StopSignal>,
@@ -78,7 +78,8 @@ struct RunResults {
 /// Runs a benchmark and reports its result.
 ///
 /// # Errors
-/// The error that ended the run early, or [`Failure::Local`] for a difference. The result was written before.
+/// The error that stopped the run early, or [`Failure::Local`] if the stored records differ from the acknowledged
+/// records. The result is still written in both cases.
 pub(crate) async fn run(load: &Load, what: &BenchKind, invocation: &Invocation) -> Result<(), Failure> {
     let expected = match what {
         BenchKind::Consume { verify: Some(path) } => Some(file::read(path)?),
@@ -122,7 +123,7 @@ pub(crate) async fn run(load: &Load, what: &BenchKind, invocation: &Invocation) 
     )
 }
 
-/// Cancels `work` after a signal.
+/// Runs `work`, and cancels it if a stop signal such as Ctrl-C arrives.
 async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let mut signals = Signals::listen()?;
     tokio::select! {
@@ -131,7 +132,8 @@ async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Res
     }
 }
 
-/// Returns the given topic or a new one, and the number of its partitions.
+/// Returns the name and partition count of the benchmark's topic. If the user named no topic, creates one with a random
+/// name.
 async fn open_topic(client: &Client, load: &Load) -> Result<(String, u32), Failure> {
     if let Some(name) = &load.topic {
         let topic = client.describe_topic(name).await?;
@@ -139,7 +141,7 @@ async fn open_topic(client: &Client, load: &Load) -> Result<(String, u32), Failu
     }
     let mut random = [0; 4];
     getrandom::fill(&mut random)
-        .map_err(|error| Failure::Local(format!("the system gives no random name: {error}")))?;
+        .map_err(|error| Failure::Local(format!("cannot generate a random topic name: {error}")))?;
     let name = format!("bench-{:08x}", u32::from_le_bytes(random));
     let config = load.durability.map(|durability| ("durability".to_owned(), durability.as_str().to_owned()));
     let new =
@@ -148,7 +150,7 @@ async fn open_topic(client: &Client, load: &Load) -> Result<(String, u32), Failu
     Ok((name, load.partitions))
 }
 
-/// Writes the result, then returns an error if there was one.
+/// Reports the benchmark's result, and then returns an error if the benchmark failed.
 fn conclude(
     shown: RunResults,
     what: &BenchKind,
@@ -158,7 +160,9 @@ fn conclude(
     path: Option<&std::path::Path>,
 ) -> Result<(), Failure> {
     let interrupted = shown.stopped_by.map(|stop| format!("it was {}", stop.word()));
-    let Some(integrity) = shown.integrity else { return Err(Failure::Local("nothing was compared".to_owned())) };
+    let Some(integrity) = shown.integrity else {
+        return Err(Failure::Local("the benchmark ended without verifying the stored records".to_owned()));
+    };
     let outcome = Outcome {
         bench: match what {
             BenchKind::Produce => "produce",
@@ -193,7 +197,7 @@ fn conclude(
         IntegrityStatus::Equal | IntegrityStatus::NotChecked => match (shown.ended_early, outcome.unseen_records) {
             (Some(error), _) => Err(Failure::Client(error)),
             (None, Some(unseen)) if unseen > 0 => {
-                Err(Failure::Local(format!("{unseen} acknowledged records were not seen in time")))
+                Err(Failure::Local(format!("{unseen} acknowledged records were not seen in time by the consumers")))
             }
             (None, _) => Ok(()),
         },
@@ -216,12 +220,12 @@ impl Bench<'_> {
         Pages::new(&self.node, &self.topic, self.load.form, self.load.records_per_request(), bytes)
     }
 
-    /// Starts the schedule. `records` limits its requests.
+    /// Starts the schedule that decides when requests are sent. It ends after `records` records or after `duration`.
     fn schedule(&self, records: Option<u64>, duration: Option<Duration>) -> Result<Arc<Schedule>, Failure> {
         let per_request = u64::from(self.load.records_per_request());
         #[expect(clippy::cast_precision_loss, reason = "a rate")]
         let rate = self.load.rate.map(|rate| rate as f64 / per_request as f64);
-        // If the number of records is given, all of them count.
+        // With a fixed number of records, all of them are measured, so there is no warm-up.
         let warmup = if records.is_some() { Duration::ZERO } else { self.load.warmup };
         let requests = records.map(|records| records.div_ceil(per_request));
         Ok(Arc::new(Schedule::start(warmup, duration, requests, rate)?))
@@ -253,7 +257,8 @@ impl Bench<'_> {
         Ok(RunResults { used: meter.used(), ..shown_of(produced, &schedule) })
     }
 
-    /// Fills a new topic, compares all records, which also warms up the caches, and measures.
+    /// Runs the consume benchmark: fills the topic if it is new, verifies its records (which also warms the caches),
+    /// and then measures fetches.
     async fn consume(&self, expected: Option<Digests>) -> Result<RunResults, Failure> {
         let acknowledged = if self.is_own { Some(self.fill().await?) } else { expected };
         self.progress.phase("comparing");
@@ -265,7 +270,7 @@ impl Bench<'_> {
             Some(acknowledged) => Integrity::not_checked(acknowledged, "--no-verify"),
             None => Integrity::not_checked(
                 &Digests::default(),
-                "it is not known what was acknowledged; --verify FILE says it",
+                "the acknowledged records are unknown; pass a result file with --verify FILE",
             ),
         };
         let acknowledged = acknowledged.unwrap_or_default();
@@ -290,7 +295,7 @@ impl Bench<'_> {
         })
     }
 
-    /// Fills the topic with stored batches.
+    /// Produces the records that a consume benchmark will read, and returns their offset ranges and hashes.
     async fn fill(&self) -> Result<Digests, Failure> {
         self.progress.phase("filling");
         let records = self.load.records.unwrap_or(FILL_RECORDS);
@@ -325,7 +330,7 @@ impl Bench<'_> {
                 None => self.offsets(|partition| partition.latest_offset).await.ok(),
                 Some(_) => None,
             };
-            // Without a response, consumers do not wait.
+            // If the end offsets could not be fetched, the consumers stop without waiting.
             tell.send_replace(Some(ends.unwrap_or_default()));
             Ok::<_, Failure>(produced)
         };
@@ -349,7 +354,7 @@ impl Bench<'_> {
         let source = Source::Pool(shape.pool()?);
         let starts = interruptible(self.offsets(|partition| partition.latest_offset)).await?;
         let schedule = self.schedule(self.load.records, self.load.duration())?;
-        // Consumers follow the producers, so their schedule has no times.
+        // Consumers read as records arrive, so their schedule has no fixed rate.
         let following = Arc::new(Schedule::start(
             schedule.counts_from.saturating_duration_since(Instant::now()),
             None,
@@ -379,7 +384,7 @@ impl Bench<'_> {
         Ok(shown)
     }
 
-    /// Returns one offset of each partition.
+    /// Describes the topic, and returns for each partition the offset that `which` selects.
     async fn offsets(
         &self,
         which: impl Fn(&tidegate_client::PartitionDescription) -> Option<u64>,
@@ -388,7 +393,7 @@ impl Bench<'_> {
         Ok(topic.partitions.iter().map(|partition| which(partition).unwrap_or_default()).collect())
     }
 
-    /// Reads the acknowledged records and compares them.
+    /// Reads the acknowledged records back from the topic, and checks that they match what was sent.
     async fn compare(&self, shown: &RunResults) -> Integrity {
         let acknowledged = &shown.acknowledged;
         let not_checked = |reason: &str| Integrity::not_checked(acknowledged, reason);
@@ -399,7 +404,7 @@ impl Bench<'_> {
             return not_checked("with --acks none nothing is acknowledged");
         }
         if self.load.form == ValueShape::Ndjson {
-            return not_checked("the response to ndjson has no positions of records");
+            return not_checked("responses to ndjson requests do not include each record's offset");
         }
         if let Some(stop) = shown.stopped_by {
             return not_checked(&format!("it was {}", stop.word()));
@@ -411,7 +416,7 @@ impl Bench<'_> {
             return not_checked("nothing was acknowledged");
         }
         self.progress.phase("comparing");
-        // The produce side has sent the same values, so stored batches can be compared.
+        // The values are the same in every request format, so they can be read back as stored batches.
         let pages = Pages::new(&self.node, &self.topic, ValueShape::Batches, 0, COMPARE_BYTES);
         match interruptible(read_back(&self.node, &pages, acknowledged)).await {
             Ok(read) => Integrity::compare(acknowledged, &read),

@@ -1,4 +1,5 @@
-//! `cluster config …`: shows and changes the defaults of all topics. A change that can delete records needs `--yes`.
+//! Implements the `cluster config` commands, which show and change the defaults for all topics. A change that can
+//! delete records requires `--yes`.
 
 use std::collections::BTreeMap;
 
@@ -20,19 +21,19 @@ pub(crate) enum ConfigCommand {
         after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config get log.retention.hours"
     )]
     Get(GetArguments),
-    /// Set configs, for all topics without their own value; needs --yes if records can be deleted
+    /// Set configs for all topics that do not override them; requires --yes if the change can delete records
     #[command(
         after_help = "Examples:\n  tidegate cluster config set num.partitions=4\n  tidegate cluster config set log.retention.hours=24 --yes"
     )]
     Set(SetArguments),
-    /// Reset configs to their defaults; needs --yes if records can be deleted
+    /// Reset configs to their defaults; requires --yes if the change can delete records
     #[command(after_help = "Examples:\n  tidegate cluster config unset num.partitions")]
     Unset(UnsetArguments),
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArguments {
-    /// Only these configs
+    /// Show only these configs
     #[arg(value_name = "KEY", add = ArgValueCompleter::new(config_keys::complete_cluster_key))]
     keys: Vec<String>,
 }
@@ -42,7 +43,7 @@ pub(crate) struct SetArguments {
     /// The new values (see `tidegate config options --of cluster`)
     #[arg(value_name = "KEY=VALUE", required = true, value_parser = key_value, add = ArgValueCompleter::new(config_keys::complete_cluster_setting))]
     configs: Vec<(String, String)>,
-    /// Change the configs even if records can be deleted
+    /// Apply the change even if it can delete records
     #[arg(long)]
     yes: bool,
 }
@@ -52,7 +53,7 @@ pub(crate) struct UnsetArguments {
     /// The configs to reset
     #[arg(value_name = "KEY", required = true, add = ArgValueCompleter::new(config_keys::complete_cluster_key))]
     keys: Vec<String>,
-    /// Change the configs even if records can be deleted
+    /// Apply the change even if it can delete records
     #[arg(long)]
     yes: bool,
 }
@@ -104,10 +105,10 @@ async fn alter(
     if plan.destroys() && !yes {
         output.result(&plan, |style| plan.text(style))?;
         let reason =
-            "nothing was changed, because topics without a value of their own can lose records; confirm with --yes";
+            "nothing was changed, because topics that inherit these configs can lose records; confirm with --yes";
         return Err(Failure::Unconfirmed(reason.to_owned()));
     }
-    // The request is sent even without a difference, because the server validates keys and values.
+    // Send the request even if nothing changes, because the server validates keys and values.
     client.alter_cluster_config(wanted).await?;
     let plan = if plan.is_empty() { plan } else { plan.done() };
     output.result(&plan, |style| plan.text(style))?;

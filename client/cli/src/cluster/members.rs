@@ -1,4 +1,4 @@
-//! `cluster add|remove|replace` and `cluster upgrade`.
+//! Implements the commands that add, remove and replace nodes, and `cluster upgrade`.
 
 use serde_json::json;
 use tidegate_client::{Client, NodeVersions, UpgradePlan};
@@ -8,7 +8,7 @@ use tidegate_transfer::terminal::output::{Field, Output, OutputStyle, styled_tab
 /// The subcommands of `cluster` that change nodes.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum MembersCommand {
-    /// Add a new node that waits to be added
+    /// Add a node that has been started and is waiting to join the cluster
     #[command(after_help = "Examples:\n  tidegate cluster add 10.0.0.8:8081")]
     Add {
         /// The address of the new node's peer listener
@@ -21,18 +21,18 @@ pub(crate) enum MembersCommand {
         /// The node's id
         node: u32,
     },
-    /// Accept a node with an empty data directory in the place of the lost node with its id
+    /// Replace a lost node with a new node that has the same id and an empty data directory
     #[command(
         after_help = "Examples:\n  tidegate cluster replace 2\n  tidegate cluster replace 2 --address 10.0.0.9:8081"
     )]
     Replace {
         /// The node's id
         node: u32,
-        /// The address of the new node's peer listener, if it is not that of the lost node
+        /// The address of the new node's peer listener, if it differs from the lost node's
         #[arg(long, value_name = "HOST:PORT")]
         address: Option<String>,
     },
-    /// Show and raise the cluster version, after all nodes run a new release
+    /// Show the cluster version, and raise it once all nodes run a new release
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate cluster upgrade plan\n  tidegate cluster upgrade finalize")]
     Upgrade(UpgradeCommand),

@@ -1,4 +1,4 @@
-//! `cluster status` and `cluster health`: nodes, controller and problems.
+//! Defines the `cluster` commands, and implements `cluster status` and `cluster health`.
 
 mod config;
 mod members;
@@ -22,18 +22,18 @@ use crate::rebalance::{self, LeavingArguments, RebalanceArguments};
 /// The subcommands of `cluster`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the nodes, the controller, and problems
+    /// Show the nodes, the active controller and any problems
     #[command(after_help = "Examples:\n  tidegate cluster status\n  tidegate cluster status -o json")]
     Status,
     /// Show whether the cluster is healthy; exit code 6 if not
     Health(HealthArguments),
-    /// Show and change the cluster's configs, which are the topics' defaults
+    /// Show and change the cluster's configs, which are the defaults for all topics
     #[command(subcommand)]
     #[command(
         after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config set log.retention.hours=720"
     )]
     Config(config::ConfigCommand),
-    /// Spread replicas and leaders evenly over all nodes, and wait for that; --timeout limits the wait
+    /// Spread replicas and leaders evenly over all nodes, and wait until the moves finish or --timeout expires
     #[command(after_help = "Examples:\n  tidegate cluster rebalance\n  tidegate cluster rebalance --throttle 100MiB")]
     Rebalance(RebalanceArguments),
     #[command(flatten)]
@@ -45,13 +45,13 @@ pub(crate) enum ClusterCommand {
     after_help = "Examples:\n  tidegate cluster health -w\n  tidegate cluster health --exit-when-healthy --timeout 2m    # in a script, after a restart"
 )]
 pub(crate) struct HealthArguments {
-    /// Keep watching. A terminal is redrawn; other output gets a line for each check
+    /// Check repeatedly. On a terminal the display updates in place; otherwise each check prints a line
     #[arg(short, long)]
     watch: bool,
-    /// Watch until the cluster is healthy, then exit with 0; --timeout limits the whole wait
+    /// Wait until the cluster is healthy, then exit with code 0; --timeout limits the total wait
     #[arg(long)]
     exit_when_healthy: bool,
-    /// Time between two checks
+    /// Time between checks
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration, default_value = "1s", action = ArgAction::Set)]
     interval: Duration,
 }
@@ -83,7 +83,7 @@ pub(crate) fn run(command: &ClusterCommand, invocation: &Invocation) -> Result<(
     })
 }
 
-/// One line for a fault. With `names_node`, it says which node has it.
+/// Formats a fault as one line. If `names_node` is set, the line includes the node's id.
 fn fault_line(fault: &Fault, names_node: bool) -> String {
     let node = fault.node_id.filter(|_| names_node).map(|node| format!(" on node {node}")).unwrap_or_default();
     let partition = fault
@@ -160,7 +160,7 @@ impl Health {
         }
         let unlisted = cluster.health.fault_count.saturating_sub(cluster.health.faults.len() as u64);
         if unlisted > 0 {
-            add("more-faults", format!("{unlisted} faults more"));
+            add("more-faults", format!("{unlisted} more faults"));
         }
         if cluster.offline_partitions > 0 && cluster.health.faults.is_empty() {
             add("offline-partitions", format!("{} without a leader", partitions(cluster.offline_partitions)));
@@ -182,12 +182,12 @@ impl Health {
         Self { healthy: problems.is_empty(), problems }
     }
 
-    /// The health if no node answers.
+    /// The health to report when no node responds.
     fn unreachable(error: &Error) -> Self {
-        Self { healthy: false, problems: vec![Problem { code: "no-answer".to_owned(), detail: error.to_string() }] }
+        Self { healthy: false, problems: vec![Problem { code: "no-response".to_owned(), detail: error.to_string() }] }
     }
 
-    /// One line with all problems.
+    /// Formats the cluster's health, with all its problems, as a single line.
     fn line(&self, style: OutputStyle) -> String {
         if self.healthy {
             return paint(style.colour, CellColor::Good, "healthy");
@@ -196,7 +196,7 @@ impl Health {
         format!("{}: {details}", paint(style.colour, CellColor::Bad, "not healthy"))
     }
 
-    /// One line for each problem.
+    /// Formats the cluster's health with one line for each problem.
     fn text(&self, style: OutputStyle) -> String {
         match self.problems.as_slice() {
             [] | [_] => self.line(style),
@@ -208,7 +208,7 @@ impl Health {
     }
 }
 
-/// Shows the health repeatedly. A node that does not answer is shown as a problem.
+/// Shows the health repeatedly. A node that does not respond is reported as a problem.
 async fn watch(
     client: &Client,
     arguments: &HealthArguments,
@@ -243,12 +243,16 @@ async fn watch(
     match deadline {
         None => watching.await,
         Some(deadline) => timeout_at(deadline, watching).await.unwrap_or_else(|_| {
-            Err(Failure::TooLate(format!("not healthy within {} s", timeout.unwrap_or_default().as_secs_f64())))
+            Err(Failure::TooLate(format!(
+                "the cluster was not healthy within {} s",
+                timeout.unwrap_or_default().as_secs_f64()
+            )))
         }),
     }
 }
 
-/// Whether the next request may succeed.
+/// Whether the next health check may succeed: `error` is a connection failure, a timeout, or marked as retryable by the
+/// node.
 fn is_temporary(error: &Error) -> bool {
     matches!(error, Error::Connect { .. } | Error::Timeout(_) | Error::Broken(_)) || error.is_retryable()
 }
@@ -280,6 +284,6 @@ mod tests {
             {"code":"partition-offline","topic":"t","partition":0,"since":0,"detail":"open t-0: no such file","advice":"a"}]}"#;
         let health = Health::of(&cluster(&well.replace(r#""offline_partitions":0"#, faults)));
         let details: Vec<_> = health.problems.iter().map(|problem| problem.detail.as_str()).collect();
-        assert_eq!(details, ["partition-offline t-0: open t-0: no such file", "2 faults more"]);
+        assert_eq!(details, ["partition-offline t-0: open t-0: no such file", "2 more faults"]);
     }
 }

@@ -1,4 +1,4 @@
-//! `consume --group`: reads a topic as a member of a consumer group.
+//! Implements `consume --group`, which reads a topic as a member of a consumer group.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use tokio::time::timeout;
 
 use crate::invocation::Invocation;
 
-/// How long the member waits for the answer when it leaves.
+/// How long the member waits for the response to its leave request.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Writes records until the end of the topic, or until a signal. A record counts as read when it is written to the
-/// output.
+/// Prints records as a group member until the end of the topic (unless `--follow` is set), the record limit, or a stop
+/// signal. A record counts as consumed once it has been written to the output.
 pub(super) async fn consume(
     reading: &GroupSource<'_>,
     invocation: &Invocation,
@@ -32,7 +32,7 @@ pub(super) async fn consume(
         PositionArgument::End => consumer.build(),
         _ => {
             return Err(Failure::Usage(
-                "with --group, --from is start or end; `tidegate group seek` sets other places".to_owned(),
+                "with --group, --from must be start or end; use `tidegate group seek` for other positions".to_owned(),
             ));
         }
     };
@@ -64,17 +64,17 @@ pub(super) async fn consume(
     }
 }
 
-/// Leaves the group. Commits the last records only if all of them are written.
+/// Leaves the group. Commits the last poll's records only if all of them were written to the output.
 async fn leave(consumer: GroupConsumer, result: &Result<(), Failure>) -> Result<(), String> {
     let leave = async {
         match result {
             Err(Failure::OutputClosed | Failure::Local(_)) => consumer.leave_without_commit().await,
-            // Nothing waits between a poll and the end of its output, so a signal comes before or after both.
+            // There is no `await` between receiving records and printing them, so a signal cannot separate the two.
             _ => consumer.leave().await,
         }
     };
     match timeout(LEAVE_TIMEOUT, leave).await {
         Ok(left) => left.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", LEAVE_TIMEOUT.as_secs())),
+        Err(_) => Err(format!("no response within {} s", LEAVE_TIMEOUT.as_secs())),
     }
 }

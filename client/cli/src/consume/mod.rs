@@ -1,4 +1,4 @@
-//! `consume`: writes a topic's records in a chosen range and format.
+//! Implements `consume`, which prints a range of a topic's records in the chosen format.
 
 mod group;
 
@@ -28,12 +28,21 @@ Examples:
   tidegate consume flights --filter 'value.dep_delay > 60'
   tidegate consume flights --group billing --follow     share the topic with other members of the group
 
-Without -f and -o, a terminal gets a table, and a pipe or file gets only the values, one on each line.
+Without -f and -o, the output is a table on a terminal, and one value per line otherwise.
 
-Places: start, end, 12345 (offset), -100 (before the end), 1h (ago), @2026-11-21T07:00 (UTC), @1700000000000,
-        @2026-11-21T07:00+01:00, @2026-11-21T08:00[Europe/Berlin]
-Format: %t topic  %p partition  %o offset  %k key  %v value  %h headers  %T timestamp  %K %V lengths
-        %k{hex} %v{base64} %v{json} %h{json} %T{rfc3339}   \\n \\t \\0 \\xNN %%";
+Positions for --from and --until:
+  start, end          the first stored record, or the current end
+  12345               an offset
+  -100                100 records before the end of each partition
+  1h                  one hour ago
+  @2026-11-21T07:00   a time in UTC; append +01:00 or [Europe/Berlin] for another time zone
+  @1700000000000      a time in milliseconds since 1970
+
+Format for -f:
+  fields      %t topic  %p partition  %o offset  %k key  %v value  %h headers  %T timestamp
+              %K key length  %V value length
+  encodings   %k{hex} %v{base64} %v{json} %h{json} %T{rfc3339}
+  escapes     \\n \\t \\0 \\xNN %%";
 
 /// The arguments of `consume`.
 #[derive(Debug, clap::Args)]
@@ -42,28 +51,28 @@ pub(crate) struct Arguments {
     /// The topic's name
     #[arg(add = ArgValueCompleter::new(topic_name::complete))]
     topic: String,
-    /// Only this partition; can be repeated
+    /// Limit the command to this partition; can be repeated
     #[arg(short, long = "partition", value_name = "N", value_parser = parse_partition)]
     partitions: Vec<u32>,
-    /// Read as a member of this consumer group, which shares the partitions and stores how far it is
+    /// Read as a member of this consumer group, and commit offsets to it
     #[arg(short, long, value_name = "NAME", conflicts_with_all = ["partitions", "until", "key"])]
     group: Option<String>,
-    /// Where to start
-    #[arg(long, value_name = "PLACE", default_value = "start", allow_hyphen_values = true)]
+    /// Position to start reading at; see below
+    #[arg(long, value_name = "POSITION", default_value = "start", allow_hyphen_values = true)]
     from: PositionArgument,
-    /// Where to stop [default: the current end]
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    /// Position to stop reading at [default: the current end]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     until: Option<PositionArgument>,
     /// Keep reading new records
     #[arg(long)]
     follow: bool,
-    /// The maximum number of records
+    /// Stop after this many records
     #[arg(short = 'n', long, value_name = "RECORDS", value_parser = parse_records)]
     limit: Option<u64>,
-    /// Only records with this key
+    /// Show only records with this key
     #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
     key: Option<String>,
-    /// Only records for which this CEL expression is true, such as 'value.total > 100'
+    /// Show only records that match this CEL expression, such as 'value.total > 100'
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     /// Output format of each record; see below
@@ -77,7 +86,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
         let Arguments { topic, from, follow, limit, .. } = arguments;
         let filter = arguments.filter.as_deref();
         let reading = GroupSource { group, topic, filter, from: *from, follow: *follow, limit: *limit };
-        // A slow reader of the output blocks this thread, and the member's heartbeats have to go on.
+        // A slow reader of the output can block this thread, so heartbeats need a second thread.
         return invocation.block_on_with_worker(async {
             let result = group::consume(&reading, invocation, &mut show).await;
             finish(result, &mut show)
@@ -93,7 +102,8 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
     })
 }
 
-/// Completes the output, so that it can be parsed even after an error. Returns the first error.
+/// Ends the output, for example with a JSON array's closing bracket, so that it can be parsed even after an error.
+/// Returns the first error.
 pub(crate) fn finish(result: Result<(), Failure>, show: &mut RecordOutput<'_>) -> Result<(), Failure> {
     match result {
         // Without records there is no output to complete.
@@ -128,7 +138,7 @@ async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Reco
     };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
     copy(&mut reader, &invocation.output, show, arguments.limit).await?;
-    // Programs do not need the note.
+    // Show the note only on a terminal, because scripts do not need it.
     if show.written() == 0 && arguments.limit != Some(0) && std::io::stderr().is_terminal() {
         let is_empty = known.iter().all(|partition| partition.earliest == partition.latest);
         invocation.output.note(if is_empty { "no records: the topic is empty" } else { "no records in this range" });
@@ -136,8 +146,8 @@ async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Reco
     Ok(())
 }
 
-/// Returns a hint for arguments that clap refuses: `-f` is the format in `consume`, as in kcat, and `--follow` in
-/// `tail`.
+/// Returns a hint for a usage error caused by `-f`, which means the record format in `consume` (as in kcat) but
+/// `--follow` in `tail`.
 pub(crate) fn tip(words: &[&str], kind: clap::error::ErrorKind) -> Option<&'static str> {
     use clap::error::ErrorKind::{InvalidValue, MissingRequiredArgument, UnknownArgument};
     let has = |word: &str| words.contains(&word);

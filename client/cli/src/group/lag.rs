@@ -1,4 +1,4 @@
-//! `group lag`: how many records a group has not read yet.
+//! Implements `group lag`, which shows how many records a group has not read yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::invocation::Invocation;
 pub(crate) struct LagArguments {
     /// The group's name
     group: String,
-    /// Keep watching. A terminal is redrawn; other output gets a line for each look
+    /// Check repeatedly. On a terminal the display updates in place; otherwise each check prints a line
     #[arg(short, long)]
     watch: bool,
-    /// Time between two looks
+    /// Time between checks
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration, default_value = "1s", action = ArgAction::Set)]
     interval: Duration,
 }
@@ -72,7 +72,7 @@ impl Lag {
     }
 }
 
-/// Shows the lag once, or until Ctrl-C. Temporary errors do not end the watch.
+/// Shows a group's lag once or, when watching, repeatedly until Ctrl-C. Watching continues after transient errors.
 pub(super) async fn run(arguments: &LagArguments, invocation: &Invocation) -> Result<(), Failure> {
     let client = invocation.read_client()?;
     let output = &invocation.output;

@@ -1,4 +1,4 @@
-//! `group …`: shows consumer groups, and changes where they go on.
+//! Implements the `group` commands, which inspect and delete consumer groups and reset their offsets.
 
 mod lag;
 mod offsets_file;
@@ -20,16 +20,16 @@ use tidegate_types::time::SystemClock;
 
 use crate::invocation::Invocation;
 
-/// The concurrent requests of `group list`.
+/// The maximum number of concurrent lag requests in `group list`.
 const LAGS_AT_ONCE: usize = 16;
 
 /// The subcommands of `group`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum GroupCommand {
-    /// List the groups
+    /// List consumer groups
     #[command(after_help = "Examples:\n  tidegate group list")]
     List,
-    /// Show a group's members, and how far it is in each partition
+    /// Show a group's members, and its offset and lag in each partition
     #[command(after_help = "Examples:\n  tidegate group describe billing")]
     Describe {
         /// The group's name
@@ -37,19 +37,19 @@ pub(crate) enum GroupCommand {
     },
     /// Show how many records a group has not read yet
     Lag(lag::LagArguments),
-    /// Set the offsets at which a group without members goes on. Without --yes, show the plan
+    /// Reset the offsets of a group that has no members. Without --yes, only show the planned offsets
     #[command(
         after_help = "Examples:\n  tidegate group seek billing --to start\n  tidegate group seek billing --to @2026-11-21T07:00 --yes\n  \
                       tidegate group seek billing --file offsets.csv"
     )]
     Seek(SeekArguments),
-    /// Write a group's offsets as lines of topic,partition,offset
+    /// Print a group's offsets as CSV lines of topic,partition,offset
     #[command(after_help = "Examples:\n  tidegate group export billing > offsets.csv")]
     Export {
         /// The group's name
         group: String,
     },
-    /// Delete a group without members, or a group's offsets in one topic
+    /// Delete a group that has no members, or delete a group's offsets in one topic
     #[command(
         after_help = "Examples:\n  tidegate group delete billing\n  tidegate group delete billing --topic refunds"
     )]
@@ -66,25 +66,26 @@ pub(crate) enum GroupCommand {
 pub(crate) struct SeekArguments {
     /// The group's name
     group: String,
-    /// Only this topic; can be repeated. A topic that the group has not read yet has to be named
+    /// Reset offsets only in this topic; can be repeated. Required for a topic that the group has not read yet
     #[arg(short, long = "topic", value_name = "NAME")]
     topics: Vec<String>,
-    /// Where the group goes on: start, end, an offset, or a time (@2026-11-21T07:00, 1h for an hour ago)
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, required_unless_present_any = ["file", "by"])]
+    /// The new position: start, end, an offset, or a time (@2026-11-21T07:00, or 1h for an hour ago)
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, required_unless_present_any = ["file", "by"])]
     to: Option<PositionArgument>,
-    /// Move by this number of offsets in each partition; back if it is negative
+    /// Shift each partition's offset by this amount; a negative number moves it back
     #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
     by: Option<i64>,
-    /// Go on at the offsets in this file, with lines of topic,partition,offset as `group export` writes them. `-` is
-    /// standard input
+    /// Read the new offsets from this file (`-` for standard input), in the topic,partition,offset format of `group
+    /// export`
     #[arg(long, value_name = "PATH", conflicts_with_all = ["to", "by", "topics"])]
     file: Option<PathBuf>,
-    /// Make the change
+    /// Reset the offsets instead of only showing the plan
     #[arg(long)]
     yes: bool,
 }
 
-/// A group with the offsets at which it continues. They are below the committed ones if a log has lost its end.
+/// Describes a group with the offsets at which it will resume. These are lower than the committed offsets if a log has
+/// lost its last records.
 async fn exported(client: &Client, name: &str) -> Result<GroupDescription, Failure> {
     let mut group = client.describe_group(name).await?;
     let offsets = client.export_offsets(name).await?;
@@ -127,7 +128,7 @@ pub(crate) fn run(command: &GroupCommand, invocation: &Invocation) -> Result<(),
     })
 }
 
-/// A group in the list.
+/// One row in the output of `group list`.
 #[derive(Debug, serde::Serialize)]
 struct Listed {
     #[serde(flatten)]
@@ -136,7 +137,7 @@ struct Listed {
     lag_records: Option<u64>,
 }
 
-/// A group whose lag cannot be read is listed without it.
+/// Lists the consumer groups with their lag. A group whose lag cannot be fetched is listed without a lag.
 async fn with_lags(client: &Client) -> Result<Vec<Listed>, Failure> {
     let with_lag = |group: GroupSummary| async move {
         Listed { lag_records: client.group_lag(&group.group_id).await.ok().flatten(), group }
@@ -191,7 +192,7 @@ fn text(style: OutputStyle, group: &GroupDescription) -> String {
     )
 }
 
-/// The table of the members. That of the partitions names only those that have some.
+/// Formats the member table. It is needed because the partition table omits members that have no partitions.
 fn members(style: OutputStyle, members: &[GroupMember]) -> String {
     let row = |member: &GroupMember| {
         let instance = member.instance_id.as_deref().unwrap_or("-");
@@ -208,7 +209,7 @@ fn members(style: OutputStyle, members: &[GroupMember]) -> String {
     styled_table(style, &titles, members.iter().map(row)).trim_end().to_owned()
 }
 
-/// The change of one partition.
+/// The change to a group's committed offset in one partition.
 #[derive(Debug, Serialize)]
 struct Change {
     topic: String,
@@ -252,7 +253,7 @@ impl SeekArguments {
     }
 }
 
-/// The offsets of a file, each within its partition.
+/// Reads offsets from a file, and clamps each offset to its partition's range.
 async fn plan_file(client: &Client, group: &str, path: &Path) -> Result<Vec<GroupOffset>, Failure> {
     let known = match client.describe_group(group).await {
         // Offsets can be set before the first member joins.

@@ -1,5 +1,5 @@
-//! Offsets of a group as lines of `topic,partition,offset`. `kafka-consumer-groups.sh --reset-offsets` reads and writes
-//! the same lines (`--from-file`, `--export`).
+//! Reads and writes a group's offsets as lines of `topic,partition,offset`. `kafka-consumer-groups.sh --reset-offsets`
+//! uses the same format for `--from-file` and `--export`.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -7,10 +7,10 @@ use std::path::Path;
 use tidegate_client::GroupPartition;
 use tidegate_transfer::failure::Failure;
 
-/// A longer file is refused. It has room for a million partitions.
+/// The maximum file size, which is enough for a million partitions.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// An offset of a file.
+/// One line of an offsets file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct FileOffset {
     pub(super) topic: String,
@@ -18,7 +18,7 @@ pub(super) struct FileOffset {
     pub(super) offset: u64,
 }
 
-/// The committed offsets, one on each line.
+/// Formats a group's committed offsets as lines of `topic,partition,offset`.
 pub(super) fn write(partitions: &[GroupPartition]) -> String {
     let line = |(topic, partition, offset): (&str, u32, u64)| format!("{topic},{partition},{offset}\n");
     let committed = partitions.iter().filter_map(|at| Some((at.topic.as_str(), at.partition, at.next_offset?)));
@@ -44,8 +44,10 @@ pub(super) fn read(path: &Path) -> Result<Vec<FileOffset>, Failure> {
         .map_err(|line| Failure::Usage(format!("'{}', line {line}: expected topic,partition,offset", path.display())))
 }
 
+/// Parses lines of `topic,partition,offset`.
+///
 /// # Errors
-/// The number of the first line that is wrong.
+/// The number of the first invalid line.
 fn parse(text: &str) -> Result<Vec<FileOffset>, usize> {
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     lines.map(|(index, line)| parse_line(line).ok_or(index + 1)).collect()

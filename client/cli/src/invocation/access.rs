@@ -1,7 +1,8 @@
-//! What a node or a proxy before it may want to see: headers of each request. And which certificates a command accepts
-//! and shows.
+//! Collects the settings that a command needs to access a node or a proxy in front of it: request headers, trusted CA
+//! certificates and the client certificate.
 //!
-//! They come from flags, variables or a context. Values of headers are secrets: only their names are shown.
+//! The settings come from flags, environment variables or a context. Header values are treated as secrets, so only
+//! header names are ever displayed.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,20 +14,20 @@ use base64::engine::general_purpose::STANDARD;
 use tidegate_client::{ClientBuilder, RequestHeaders, Secret, Token, TokenSource};
 use tidegate_transfer::failure::Failure;
 
-/// A longer line or file holds no header, and no certificates.
+/// The size limit for a line or file that contains headers or certificates.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const AUTHORIZATION: &str = "authorization";
 
-/// Headers of all requests, and files with certificates in PEM format.
+/// The headers to send with every request, and the paths of PEM certificate files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Access {
-    /// The authorities that are trusted instead of the system's.
+    /// The CA certificates to trust instead of the system's.
     pub(crate) ca: Option<PathBuf>,
     /// The client's certificate.
     pub(crate) cert: Option<PathBuf>,
-    /// Its private key, unless that is in the same file.
+    /// The client certificate's private key, if it is in a separate file.
     pub(crate) cert_key: Option<PathBuf>,
-    /// The headers' values by name in lower case.
+    /// The HTTP headers to send with every request, keyed by lower-case name.
     pub(crate) headers: BTreeMap<String, Secret>,
     /// The file that the token in the headers comes from.
     pub(crate) token_file: Option<PathBuf>,
@@ -36,7 +37,7 @@ impl Access {
     /// Reads the values of `--http-header`, `--token` and `--ca`.
     ///
     /// # Errors
-    /// A sentence without the values.
+    /// A message that omits the values, because they may be secrets.
     pub(crate) fn new(headers: &[String], token: Option<&str>, ca: Option<&Path>) -> Result<Self, String> {
         let mut access = Self::default();
         for text in headers {
@@ -53,7 +54,7 @@ impl Access {
             access.token_file =
                 text.strip_prefix('@').filter(|path| *path != "-").map(PathBuf::from).filter(|path| path.is_file());
         }
-        // A context keeps the path, and commands run in other directories.
+        // Make the path absolute, because a context stores it for commands that run in other directories.
         access.ca = ca.map(std::path::absolute).transpose().map_err(|error| format!("--ca: {error}"))?;
         Ok(access)
     }
@@ -104,7 +105,7 @@ impl Access {
         Ok(())
     }
 
-    /// Adds `other`, whose values replace those of the same name.
+    /// Merges in the headers and certificates of `other`, which take precedence.
     #[must_use]
     pub(crate) fn and(mut self, other: &Self) -> Self {
         self.headers.extend(other.headers.iter().map(|(name, value)| (name.clone(), value.clone())));
@@ -119,16 +120,16 @@ impl Access {
         self
     }
 
-    /// The names of the headers, with commas.
+    /// The header names, separated by commas.
     pub(crate) fn header_names(&self) -> String {
         self.headers.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 
-    /// Gives headers and certificates to a client. It reads a token's file again if the token is refused, or ends on a
-    /// socket.
+    /// Configures a client with the headers and certificates. If the token came from a file, the client rereads the
+    /// file when the token is rejected or expires on a WebSocket.
     ///
     /// # Errors
-    /// If a file with certificates cannot be read.
+    /// If a certificate file cannot be read.
     pub(crate) fn apply(&self, builder: ClientBuilder) -> Result<ClientBuilder, Failure> {
         let mut headers = RequestHeaders::default();
         self.headers.iter().try_for_each(|(name, value)| headers.set(name, value.expose()))?;
@@ -144,7 +145,7 @@ impl Access {
         if let Some((path, first)) = self.token_file.as_ref().zip(self.token()) {
             let argument = format!("@{}", path.display());
             builder = builder.token_source(TokenSource::new(move || {
-                // If the file has no token now, the node's refusal of the first one is the error.
+                // If the file no longer contains a token, report the node's rejection of the original token.
                 std::future::ready(Ok(Token {
                     secret: read_token(&argument).unwrap_or_else(|_| first.clone()),
                     expires_in: None,
@@ -162,16 +163,18 @@ fn read_pem(path: &Path, content: &str) -> Result<Vec<u8>, Failure> {
     Ok(pem)
 }
 
-/// Returns the token that a value of `--token` has or names.
+/// Returns the token from a `--token` value, which is the token itself, `@FILE` or `@-`.
 fn read_token(text: &str) -> Result<Secret, String> {
     let lines = lines(text, "--token")?;
-    let [token] = lines.as_slice() else { return Err("--token: there must be one line with a token".to_owned()) };
+    let [token] = lines.as_slice() else {
+        return Err("--token: the file or input must contain exactly one line with a token".to_owned());
+    };
     RequestHeaders::default().set_token(token).map_err(|error| format!("--token: {error}"))?;
     Ok(token.as_str().into())
 }
 
-/// Returns the text itself, or the lines of the file that it names as `@FILE`. Of standard input (`@-`) only the first
-/// line is read: records can follow.
+/// Returns `text` itself, or the lines of a file if `text` is `@FILE`. For `@-`, reads only the first line of standard
+/// input, because records may follow.
 fn lines(text: &str, flag: &str) -> Result<Vec<String>, String> {
     let Some(path) = text.strip_prefix('@') else { return Ok(vec![text.to_owned()]) };
     let refuse = |error: std::io::Error| format!("{flag}: cannot read '{path}': {error}");
@@ -193,7 +196,7 @@ mod tests {
         Access::new(&headers.iter().map(|&text| text.to_owned()).collect::<Vec<_>>(), token, None)
     }
 
-    /// Later values replace earlier ones of the same name, in any case of letters.
+    /// A later header replaces an earlier header with the same name, ignoring case.
     #[test]
     fn later_values_win() {
         let context = access(&["X-Api-Key: 1", "X-Team: a:b"], Some("t1")).unwrap();

@@ -1,4 +1,4 @@
-//! The file that gives names to servers: `tidegate/contexts.toml` in `$XDG_CONFIG_HOME`, or in `~/.config` if that
+//! Reads and writes the contexts file: `tidegate/contexts.toml` in `$XDG_CONFIG_HOME`, or in `~/.config` if that
 //! variable is not set. Only its owner may read it.
 //!
 //! ```toml
@@ -28,10 +28,10 @@ use crate::completion::candidates;
 use tidegate_transfer::failure::Failure;
 use tidegate_types::suggest::nearest;
 
-/// A larger file is refused: it cannot be a list of contexts.
+/// The size limit for the contexts file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The file's content.
+/// The content of the contexts file. A context is a server URL and its credentials, saved under a name.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Contexts {
@@ -57,17 +57,17 @@ struct Context {
     login: Option<Login>,
 }
 
-/// What `login` stores. Its token replaces the header `Authorization`.
+/// The credential that `login` stores. The token replaces any `Authorization` header.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Login {
     pub(crate) token: Secret,
-    /// The token's id, if `login` has created the token. Then `logout` revokes it.
+    /// The token's id, if `login` created the token. `logout` revokes the token only if this id is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) minted_id: Option<String>,
 }
 
-/// A context's server, and what requests to it carry.
+/// A context's server URL, and the headers and certificates to use with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Destination {
     pub(crate) server: String,
@@ -79,7 +79,7 @@ impl Context {
         Self { server, ca: access.ca, cert: access.cert, cert_key: access.cert_key, headers: access.headers, login }
     }
 
-    /// The access without the login.
+    /// Returns the context's headers and certificates, without the login token.
     fn access(&self) -> Access {
         let Self { ca, cert, cert_key, headers, .. } = self.clone();
         Access { ca, cert, cert_key, headers, token_file: None }
@@ -91,7 +91,7 @@ impl Context {
     }
 }
 
-/// Where the file is; `None` if the environment names no home directory.
+/// Returns the path of the contexts file; `None` if neither `XDG_CONFIG_HOME` nor `HOME` is set.
 fn path() -> Option<PathBuf> {
     let folder = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let base = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")))?;
@@ -110,7 +110,7 @@ fn read_file(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     let length = file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if length as u64 > FILE_BYTES_MAX {
-        return Err(std::io::Error::new(ErrorKind::InvalidData, "it is too large for a list of contexts"));
+        return Err(std::io::Error::new(ErrorKind::InvalidData, "the file is too large for a list of contexts"));
     }
     Ok(Some(bytes))
 }
@@ -138,15 +138,15 @@ impl Contexts {
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8".to_owned())?;
+        let text = std::str::from_utf8(bytes).map_err(|_| "the contexts file is not UTF-8".to_owned())?;
         let contexts: Self = toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.as_bytes().get(..span.start)).unwrap_or_default();
             let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-            format!("it is not a list of contexts: line {line}: {}", without_value(error.message()))
+            format!("the file is not a list of contexts: line {line}: {}", without_value(error.message()))
         })?;
         match &contexts.current {
             Some(current) if !contexts.contexts.contains_key(current) => {
-                Err(format!("current = '{current}' names none of its contexts: correct or remove that line"))
+                Err(format!("current = '{current}' names none of the file's contexts: correct or remove that line"))
             }
             _ => Ok(contexts),
         }
@@ -155,7 +155,7 @@ impl Contexts {
     /// Replaces the file. After a crash, either the old or the new content is there.
     pub(crate) fn write(&self) -> Result<(), Failure> {
         let path = path().ok_or_else(|| {
-            Failure::Local("there is no place for contexts: neither XDG_CONFIG_HOME nor HOME is set".to_owned())
+            Failure::Local("cannot locate the contexts file: neither XDG_CONFIG_HOME nor HOME is set".to_owned())
         })?;
         let text = toml::to_string(self).map_err(|error| failed(&path, error))?;
         write_file(&path, &text).map_err(|error| failed(&path, error))
@@ -181,18 +181,19 @@ impl Contexts {
         entry
     }
 
-    /// Each context's name and destination, by name.
+    /// Returns each context's name and connection settings, sorted by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Destination)> {
         self.contexts.iter().map(|(name, context)| (name.as_str(), context.destination()))
     }
 
-    /// The name and destination of the current context.
+    /// Returns the name and connection settings of the context that commands use by default.
     pub(crate) fn current(&self) -> Option<(&str, Destination)> {
         let name = self.current.as_deref()?;
         Some((name, self.contexts.get(name)?.destination()))
     }
 
-    /// The destination of the context `name`. `source` is added to the error: the flag or variable that has the name.
+    /// Returns the server URL and credentials of the context `name`. `source` is the flag or variable that supplied the
+    /// name, for the error message.
     pub(crate) fn destination(&self, name: &str, source: &str) -> Result<Destination, Failure> {
         self.contexts.get(name).map(Context::destination).ok_or_else(|| self.unknown(name, source))
     }
@@ -204,8 +205,8 @@ impl Contexts {
         Ok(())
     }
 
-    /// Adds a context or replaces it: a new server must not get the headers of the old one. The first context becomes
-    /// the current one.
+    /// Adds a context, or replaces it completely so that a new server never receives the old server's headers. The
+    /// first context becomes the current context.
     pub(crate) fn insert(&mut self, name: &str, Destination { server, access }: Destination) {
         self.contexts.insert(name.to_owned(), Context::new(server, access, None));
         if self.contexts.len() == 1 {
@@ -213,7 +214,8 @@ impl Contexts {
         }
     }
 
-    /// The name of a context with the URL `server`: the current one, else one with a login, else any.
+    /// Returns the name of a context with the URL `server`. Prefers the current context, and then a context with a
+    /// login.
     pub(crate) fn name_of(&self, server: &str) -> Option<&str> {
         let matching = self
             .contexts
@@ -224,7 +226,7 @@ impl Contexts {
         best.map(|(name, _)| name.as_str())
     }
 
-    /// The access of the context with the URL `server`, if it has a login.
+    /// Returns the headers and certificates of the context with the URL `server`, if that context has a login.
     pub(crate) fn login_for(&self, server: &str) -> Option<Access> {
         let context = self.contexts.get(self.name_of(server)?)?;
         context.login.is_some().then(|| context.destination().access)
@@ -242,7 +244,7 @@ impl Contexts {
         name
     }
 
-    /// Stores a login in a context, with the certificates and the other headers of `flags`.
+    /// Stores a login token in the context `name`, along with the certificates and other headers given as flags.
     pub(crate) fn log_in(&mut self, name: &str, login: Login, flags: &Access) -> Result<(), Failure> {
         let context = self.contexts.get(name).ok_or_else(|| self.unknown(name, ""))?;
         let access = context.access().and(&flags.clone().with_authorization(None));
@@ -309,7 +311,7 @@ mod tests {
         }
     }
 
-    /// Messages about mistakes have the line, and no secret, whatever character is missing.
+    /// Parse errors include the line number and never reveal a secret, whichever character is missing from the file.
     #[test]
     fn mistakes_do_not_show_secrets() {
         let reason = |text: &str| Contexts::parse(text.as_bytes()).err().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! What a command works with: the server it calls, the time limit of a call, the output, and a runtime that Ctrl-C
-//! ends.
+//! Provides what every command needs: the server to connect to, the request timeout, the output, and an async runtime
+//! that Ctrl-C interrupts.
 
 pub(crate) mod access;
 pub(crate) mod contexts_file;
@@ -22,13 +22,13 @@ use tidegate_types::suggest::nearest;
 
 /// The address of a node with the default configuration.
 const SERVER_DEFAULT: &str = "http://127.0.0.1:8080";
-/// The origin of [`SERVER_DEFAULT`].
+/// The text shown as the source of the server URL when no URL is configured and [`SERVER_DEFAULT`] is used.
 const DEFAULT: &str = "default";
-/// The default time limit of calls that only read metadata.
+/// The default timeout for requests that only read metadata.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// A command that takes longer than this reports what it waits for.
+/// How long a command waits for the server before it prints a "still waiting" message.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The time limit for looking up a similar name, or the caller, for advice.
+/// The timeout for requests that only improve an error message, by finding a similar name or the caller's identity.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A value, and the flag or variable that set it.
@@ -48,27 +48,27 @@ impl SourcedValue {
     }
 }
 
-/// What flags and variables add to requests.
+/// The headers and certificates given in flags and environment variables.
 #[derive(Debug, Default)]
 pub(crate) struct AccessOverrides {
     pub(crate) flags: Access,
     pub(crate) variables: Access,
 }
 
-/// How the arguments and the environment name the server.
+/// How the flags and environment variables select the server.
 #[derive(Debug, Clone)]
 pub(crate) enum ServerChoice {
-    /// By its URL.
+    /// A server URL was given.
     Server(SourcedValue),
-    /// By the name of a context.
+    /// A context name was given.
     Context(SourcedValue),
-    /// Not at all: the current context counts, or [`SERVER_DEFAULT`].
+    /// No server URL or context name was given, so the current context is used, or else [`SERVER_DEFAULT`].
     Default,
 }
 
 impl ServerChoice {
-    /// Whether a flag names another server than the environment does. Then the environment's token and certificates are
-    /// not meant for it.
+    /// Whether a flag selects a different server than the environment does. If so, the environment's token and
+    /// certificates must not be used.
     pub(crate) fn is_foreign_to_environment(&self) -> bool {
         let server = variable("TIDEGATE_SERVER");
         let context = variable("TIDEGATE_CONTEXT");
@@ -82,12 +82,12 @@ impl ServerChoice {
     }
 }
 
-/// The value of an environment variable that is not empty.
+/// Returns the value of an environment variable; `None` if it is unset or empty.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|text| !text.is_empty())
 }
 
-/// What a command works with.
+/// The global settings for one run of a command: server, credentials, timeout and output.
 #[derive(Debug)]
 pub struct Invocation {
     /// Where results and messages go.
@@ -97,10 +97,10 @@ pub struct Invocation {
     timeout: Option<Duration>,
 }
 
-/// The server that a command calls.
+/// The server that a command connects to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
-    /// Its base URL.
+    /// The server's base URL.
     pub url: String,
     /// Where the URL comes from: a flag, a variable, a context or `default`.
     pub origin: String,
@@ -111,7 +111,7 @@ impl Invocation {
         Self { output, target, given, timeout }
     }
 
-    /// The headers and authorities that flags name.
+    /// The headers and certificates given in flags.
     pub(crate) const fn flags(&self) -> &Access {
         &self.given.flags
     }
@@ -121,21 +121,21 @@ impl Invocation {
         self.timeout
     }
 
-    /// Returns the server to call.
+    /// Returns the server to connect to.
     ///
     /// # Errors
-    /// If there is no context of the given name, or the file of contexts cannot be read.
+    /// If the named context does not exist, or the contexts file cannot be read.
     pub fn server(&self) -> Result<Server, Failure> {
         self.destination().map(|(server, _)| server)
     }
 
-    /// The server to call, and what requests to it carry. Flags win over variables, and variables over a context that
-    /// no flag names.
+    /// Returns the server, and the headers and certificates to use with it. Flags override environment variables.
+    /// Variables override the context, unless the context was selected with `--context`.
     ///
-    /// A server that is named by its URL gets the login of a context with the same URL.
+    /// If the server is given as a URL, the login of a context with the same URL is used.
     pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
         let AccessOverrides { flags, variables } = &self.given;
-        // A command with a URL works without the file of contexts, so an invalid file is no error here.
+        // A command with a URL does not need the contexts file, so an invalid file is ignored here.
         let login = |url: &str| {
             Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables)
         };
@@ -149,7 +149,7 @@ impl Invocation {
             }
             ServerChoice::Default => match Contexts::read()?.current() {
                 Some((name, Destination { server, access })) => {
-                    (server, format!("context {name}, which is the current"), access.and(variables))
+                    (server, format!("the current context, {name}"), access.and(variables))
                 }
                 None => (SERVER_DEFAULT.to_owned(), DEFAULT.to_owned(), login(SERVER_DEFAULT)),
             },
@@ -157,7 +157,8 @@ impl Invocation {
         Ok((Server { url, origin }, access.and(flags)))
     }
 
-    /// The name of the context that has the server to call.
+    /// Returns the name of the context (a saved server URL with credentials) for this command: the context that was
+    /// named, the one with the given server URL, or else the current one.
     pub(crate) fn context_name(&self, contexts: &Contexts) -> Option<String> {
         let name = match &self.target {
             ServerChoice::Server(named) => contexts.name_of(&named.value),
@@ -169,12 +170,12 @@ impl Invocation {
         name.map(str::to_owned)
     }
 
-    /// Whether `TIDEGATE_TOKEN` applies to the server.
+    /// Whether `TIDEGATE_TOKEN` is set and is used for the selected server.
     pub(crate) fn has_token_variable(&self) -> bool {
         self.given.variables.has_authorization()
     }
 
-    /// The server's URL, if a flag or a variable has it.
+    /// The server's URL, if it was given in a flag or an environment variable.
     pub(crate) fn named_server(&self) -> Option<String> {
         match &self.target {
             ServerChoice::Server(named) => Some(named.value.clone()),
@@ -182,7 +183,7 @@ impl Invocation {
         }
     }
 
-    /// The invocation of an unfinished command line, for its completion.
+    /// Builds an invocation from a partly typed command line, for shell completion.
     pub(crate) fn of_words(words: &[OsString], timeout: Duration) -> Self {
         let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
         let value = |flag: &str| {
@@ -217,15 +218,15 @@ impl Invocation {
         Self::new(Output::new(Format::Name, true, false), target, given, Some(timeout))
     }
 
-    /// Returns a client whose calls end after `--timeout`.
+    /// Returns a client whose requests time out after `--timeout`.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.client_within(self.timeout)
     }
 
-    /// Returns a client for calls that only read metadata. Without `--timeout` they end after 10 s.
+    /// Returns a client for requests that only read metadata. The default timeout is 10 s.
     ///
     /// # Errors
-    /// As [`Invocation::server`], or if the URL is invalid.
+    /// The same as [`Invocation::server`], or if the URL is invalid.
     pub fn read_client(&self) -> Result<Client, Failure> {
         self.client_within(self.timeout.or(Some(READ_TIMEOUT)))
     }
@@ -239,18 +240,18 @@ impl Invocation {
         Ok(builder.build()?)
     }
 
-    /// Returns a client with another access than the invocation's. Without `--timeout` its calls end after 10 s.
+    /// Returns a client that uses `access` instead of the invocation's credentials. The default timeout is 10 s.
     pub(crate) fn client_with(&self, url: &str, access: &Access) -> Result<Client, Failure> {
         Ok(access.apply(Client::builder(url))?.timeout(self.timeout.unwrap_or(READ_TIMEOUT)).build()?)
     }
 
-    /// Returns a builder with the server, headers and authorities.
+    /// Returns a client builder configured with the server, headers and certificates.
     pub(crate) fn client_builder(&self) -> Result<ClientBuilder, Failure> {
         let (server, access) = self.destination()?;
         access.apply(Client::builder(&server.url))
     }
 
-    /// Runs `work`. If it takes longer than 3 s, a note names the server that it waits for.
+    /// Runs `work`, and prints which server it is waiting for if it takes longer than 3 s.
     pub async fn watched<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         match tokio::time::timeout(SILENCE_MAX, &mut work).await {
@@ -280,7 +281,7 @@ impl Invocation {
         })
     }
 
-    /// Runs `work`, which handles signals itself.
+    /// Runs `work` to completion. Ctrl-C does not cancel it, so `work` must handle signals itself.
     pub(crate) fn block_on_to_end<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         self.block_on_runtime(tokio::runtime::Builder::new_current_thread().enable_all().build()?, work)
     }
@@ -306,7 +307,7 @@ impl Invocation {
         result
     }
 
-    /// Adds advice to an error: what to do, or which server was called and where its address comes from.
+    /// Adds advice to an error: what to do, or which server was contacted and where its address came from.
     async fn with_advice(&self, failure: Failure) -> Failure {
         let failure = match failure {
             Failure::Advised(Error::Problem(problem), advice) if is_refusal(&problem) => {
@@ -328,14 +329,15 @@ impl Invocation {
             }
             Error::Connect { .. } => format!("this address comes from {}", server.origin),
             Error::Certificate { .. } => {
-                "--ca FILE trusts the certificate authorities, or the server's own certificate, in a file".to_owned()
+                "use --ca FILE to trust the server's certificate authority or its own certificate".to_owned()
             }
             Error::Problem(problem) if is_foreign(error) && matches!(problem.status, Some(401 | 403)) => {
-                format!("a proxy before the node refuses access to {}: --token and --http-header send what it wants", server.url)
+                format!("a proxy in front of the node denied access to {}: pass its credentials \
+                         with --token or --http-header", server.url)
             }
             Error::Problem(problem) if is_refusal(problem) => self.advice_on_refusal(problem).await,
             Error::Problem(problem) if problem.code == CLIENT_CERTIFICATE_REFUSED => {
-                "--cert and --cert-key name a certificate of an authority that the server trusts".to_owned()
+                "use --cert and --cert-key to present a certificate from a CA that the server trusts".to_owned()
             }
             Error::Timeout(_) => format!("the server is {} ({}); --timeout sets the time limit", server.url, server.origin),
             Error::Problem(problem) if problem.code == UNKNOWN_CALL => match path_of(&server.url) {
@@ -353,7 +355,7 @@ impl Invocation {
         }
     }
 
-    /// The flag or variable that has the credential.
+    /// The flag or environment variable that supplied the credential.
     fn credential_source(&self) -> Option<&'static str> {
         let is_hidden_by_context = matches!(&self.target, ServerChoice::Context(named) if named.is_flag());
         let variable = (self.has_token_variable() && !is_hidden_by_context).then_some("TIDEGATE_TOKEN");
@@ -368,7 +370,8 @@ impl Invocation {
         advice::forbidden(problem, caller.await.as_ref())
     }
 
-    /// Adds the nearest existing name to the error `topic-not-found`, if the server lists its topics in time.
+    /// Adds the most similar existing topic name to a `topic-not-found` error, if the server lists its topics within
+    /// `SUGGESTION_TIMEOUT`.
     async fn with_nearest_topic(&self, failure: Failure) -> Failure {
         let Failure::Client(Error::Problem(mut problem)) = failure else { return failure };
         if problem.code != "topic-not-found" {
@@ -390,7 +393,7 @@ impl Invocation {
     }
 }
 
-/// Whether a node has refused the credential, or the caller lacks a right.
+/// Whether the node rejected the credential, or the caller lacks a permission.
 fn is_refusal(problem: &Problem) -> bool {
     matches!(problem.known_code(), Some(ErrorCode::Unauthenticated | ErrorCode::Forbidden))
 }

@@ -1,4 +1,4 @@
-//! The arguments of `produce`, and which of them can be combined.
+//! Defines the arguments of `produce`, and validates their combinations.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,10 +29,12 @@ Examples:
   echo remind | tidegate produce jobs --delay 1h --ttl 5m
   tidegate produce flights flights.csv --input csv --from-line 168051
 
-Format: %k key  %v value  %h headers  %T timestamp  %p partition; %k{hex} %v{base64} %v{json} %h{json} %T{rfc3339}
-        the text between two fields ends the first one; \\n \\t \\0 \\xNN %%";
+Format for -f (a field ends at the first occurrence of the text that follows it):
+  fields      %k key  %v value  %h headers  %T timestamp  %p partition
+  encodings   %k{hex} %v{base64} %v{json} %h{json} %T{rfc3339}
+  escapes     \\n \\t \\0 \\xNN %%";
 
-/// The form of the input.
+/// The input formats that `--input` accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum InputName {
     /// Each line is a value: text, or bytes if it is not UTF-8
@@ -41,26 +43,26 @@ pub(crate) enum InputName {
     Ndjson,
     /// A JSON array of records, as `consume -o json` writes it
     Json,
-    /// JSON values, one after the other or in an array
+    /// A sequence or an array of JSON values; each becomes the value of one record
     JsonValues,
-    /// A table with a header row; each other row becomes a JSON object
+    /// CSV with a header row; each data row becomes a JSON object
     Csv,
     /// The whole input is one value
     Raw,
 }
 
-/// When the server answers.
+/// When the server acknowledges records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum AcksName {
-    /// When the topic's durability holds
+    /// After the records are stored as the topic's durability setting requires
     All,
-    /// When the leader has written the records
+    /// After the leader has written the records
     Leader,
     /// Without waiting for the write
     None,
 }
 
-/// How batches are packed.
+/// How batches are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum CodecName {
     None,
@@ -70,14 +72,14 @@ pub(crate) enum CodecName {
     Zstd,
 }
 
-/// What to produce.
+/// The arguments of `produce`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     /// The topic's name
     #[arg(add = ArgValueCompleter::new(topic_name::complete))]
     pub(super) topic: String,
-    /// The input file; without it or with -, standard input
+    /// The input file; omit it or use - to read standard input
     file: Option<PathBuf>,
     /// Input format
     #[arg(short, long, value_enum, default_value_t = InputName::Lines, value_name = "FORM")]
@@ -85,7 +87,7 @@ pub(crate) struct Arguments {
     /// Format of each record in the input, such as '%k\t%v\n'; see below
     #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["input", "key_sep"], allow_hyphen_values = true)]
     format: Option<Template>,
-    /// Each line is a key, this separator and a value
+    /// Split each line into a key and a value at this separator
     #[arg(long, value_name = "SEP", conflicts_with = "input", allow_hyphen_values = true)]
     key_sep: Option<String>,
     /// Start at this line of the input. The header row of a CSV file is always read
@@ -94,31 +96,31 @@ pub(crate) struct Arguments {
     /// Key for records without a key
     #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
     key: Option<String>,
-    /// Header for all records; can be repeated
+    /// Header to add to every record; can be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
     /// Write all records to this partition, whatever their keys
     #[arg(short, long, value_name = "N")]
     partition: Option<u32>,
-    /// Choose partitions by key, even for records that name a partition
+    /// Choose partitions by key, ignoring any partition given in the input
     #[arg(long, conflicts_with = "partition")]
     repartition: bool,
     /// Send empty values as tombstones; with --key and no file, send one tombstone
     #[arg(short = 'Z', long)]
     tombstone: bool,
-    /// csv, json-values: the field with the key; in JSON also a pointer, such as /user/id
+    /// Field to use as the key (csv and json-values input). For JSON, this can be a pointer such as /user/id
     #[arg(long, value_name = "NAME")]
     key_field: Option<String>,
-    /// csv, json-values: a field to copy to a header; can be repeated
+    /// Field to copy to a header (csv and json-values input); can be repeated
     #[arg(long = "header-field", value_name = "NAME")]
     header_fields: Vec<String>,
-    /// csv, json-values: the field with the timestamp, in ms, in s or as ISO 8601
+    /// Field to use as the timestamp (csv and json-values input), in milliseconds, seconds or ISO 8601
     #[arg(long, value_name = "NAME")]
     timestamp_field: Option<String>,
-    /// csv: write numbers, true and false as such, not as strings
+    /// Convert numbers, true and false in CSV to JSON numbers and booleans instead of strings
     #[arg(long)]
     infer: bool,
-    /// csv: the separator of fields [default: the comma, semicolon or tab that the header row has]
+    /// CSV field separator [default: comma, semicolon or tab, detected from the header row]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
     #[command(flatten)]
@@ -132,7 +134,7 @@ pub(crate) struct Arguments {
     /// Send a batch when it reaches this size
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = batch_bytes, help_heading = "Sending")]
     pub(super) batch_bytes: usize,
-    /// Send a batch at the latest after this time
+    /// Maximum time to wait for more records before sending a batch
     #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = parse_duration, help_heading = "Sending")]
     pub(super) linger: Duration,
     /// How long to retry while the node cannot be reached or is overloaded
@@ -142,31 +144,31 @@ pub(crate) struct Arguments {
 
 /// Parses `name=value`. The value may be empty and contain `=`.
 fn header(text: &str) -> Result<Header, String> {
-    let (name, value) = text.split_once('=').ok_or("it must be NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("a header must be NAME=VALUE")?;
     Ok(Header { name: name.to_owned(), value: Some(value.to_owned().into()) })
 }
 
-/// The limit is the default of `max.message.bytes`.
+/// Parses `--batch-bytes`, which may not exceed the default of `max.message.bytes`.
 fn batch_bytes(text: &str) -> Result<usize, String> {
     let largest = tidegate_types::limits::BATCH_BYTES_DEFAULT;
-    text.parse().ok().filter(|bytes| (1..=largest).contains(bytes)).ok_or_else(|| format!("wanted: 1 to {largest}"))
+    text.parse().ok().filter(|bytes| (1..=largest).contains(bytes)).ok_or_else(|| format!("expected 1 to {largest}"))
 }
 
 fn delimiter(text: &str) -> Result<u8, String> {
     match text.as_bytes() {
         [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\n' | b'\r') => Ok(*byte),
         [b'\\', b't'] => Ok(b'\t'),
-        _ => Err("a delimiter is one ASCII character, such as ; or \\t".to_owned()),
+        _ => Err("the delimiter must be one ASCII character (not \" or a line break), such as ; or \\t".to_owned()),
     }
 }
 
-/// The settings that the flags have together.
+/// The validated settings derived from the flags.
 #[derive(Debug)]
 pub(crate) struct Plan {
     file: Option<PathBuf>,
     pub(super) form: InputFormat,
     pub(super) additions: RecordOverrides,
-    /// The only record, if the flags have it and there is no input.
+    /// The single record to send, if the flags define it completely and no input is read.
     pub(super) only: Option<NewRecord>,
 }
 
@@ -186,10 +188,10 @@ impl Plan {
 }
 
 impl Arguments {
-    /// Combines the flags.
+    /// Validates the flags of `produce`, and derives the settings for reading its input.
     ///
     /// # Errors
-    /// [`Failure::Usage`] if they contradict each other.
+    /// [`Failure::Usage`] if the flags contradict each other.
     pub(super) fn plan(&self) -> Result<Plan, Failure> {
         let mapping = ColumnMapping {
             key: self.key_field.clone(),

@@ -1,5 +1,5 @@
-//! `produce`: sends lines, JSON, CSV or a whole file as records, and reports exactly which records were written, even
-//! after a failure.
+//! Implements `produce`, which sends lines, JSON, CSV or a whole file as records. It reports exactly which records were
+//! written, even after a failure.
 //!
 //! ```text
 //!   input ──(a thread, at most four chunks ahead)──> transfer ──> the client's producer ──> each partition's leader
@@ -65,7 +65,7 @@ async fn produce(
     };
     let sender = Sender::start(&options, client, topic, invocation.timeout())?;
     let is_typed = plan.only.is_none() && plan.is_stdin() && std::io::stdin().is_terminal();
-    // Typed input cannot be read again from a later line.
+    // Input typed at a terminal cannot be resumed with `--from-line`.
     let can_resume = plan.only.is_none() && plan.form.is_by_lines() && !is_typed;
     if is_typed {
         invocation.output.note("type one record on each line; Ctrl-D ends the input");
@@ -93,7 +93,7 @@ async fn produce(
     .finish(end)
 }
 
-/// Returns the records of the plan from the line `from_line` on, and the length of the input in bytes if it is known.
+/// Opens the input of `produce` at line `from_line`. Returns its records, and its length in bytes if that is known.
 fn open_input(mut plan: Plan, from_line: u64, topic: &TopicDescription) -> Result<(Input, Option<u64>), Failure> {
     if let Some(record) = plan.only.take() {
         return Ok((Input::Only(Some(Box::new(record))), Some(0)));

@@ -1,4 +1,4 @@
-//! The end of `produce`: the message on standard error, the summary for programs, and the exit code.
+//! Reports the result of `produce`: a message on standard error, a machine-readable summary, and the exit code.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::invocation::Invocation;
 pub(super) struct Report<'r> {
     pub(super) invocation: &'r Invocation,
     pub(super) topic: &'r str,
-    /// The first line of the input that was read.
+    /// The line number at which reading the input started (`--from-line`).
     pub(super) from_line: u64,
-    /// Whether the input can be read again from a later line.
+    /// Whether the user can resume a failed `produce` by passing the same input with `--from-line`.
     pub(super) can_resume: bool,
     pub(super) deliveries: DeliveryReport,
-    /// The first failure in line order.
+    /// The error of the first record in the input that failed to be written.
     pub(super) failed: Option<ProducerError>,
     pub(super) elapsed: Duration,
 }
@@ -58,13 +58,13 @@ impl Report<'_> {
         }
     }
 
-    /// What was written, and how to continue.
+    /// Returns a message that says which records were written and how to resume with the rest.
     fn account(&self) -> String {
         let resume = if self.can_resume { self.deliveries.resume() } else { None };
         format!("{}{}", self.deliveries.account(), resume.map(|resume| format!("; {resume}")).unwrap_or_default())
     }
 
-    /// A failure on this machine. For programs it has side effects if records may have been written.
+    /// Builds the error for a failure on the client side. Its JSON form says whether records may have been written.
     fn local(&self, reason: &str) -> Failure {
         if !self.invocation.output.format().is_for_programs() {
             return Failure::Local(format!("{reason}\n  {}", self.account()));
@@ -110,12 +110,12 @@ impl Report<'_> {
     }
 }
 
-/// Whether the node refused a single record.
+/// Whether the node rejected a particular record, with `record-rejected` or `record-too-large`.
 fn is_refusal(problem: &Problem) -> bool {
     matches!(problem.known_code(), Some(ErrorCode::RecordRejected | ErrorCode::RecordTooLarge))
 }
 
-/// Names the refused record by its line instead of its index in the batch.
+/// Rewrites the node's error so that it identifies the rejected record by input line instead of by index in the batch.
 fn refusal(problem: &Problem, line: u64) -> Problem {
     let mut own = problem.clone();
     let reason =

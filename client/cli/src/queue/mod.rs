@@ -1,4 +1,4 @@
-//! `queue …`: manages queues, and runs workers.
+//! Implements the `queue` commands, which manage queues and run workers.
 
 mod settings;
 mod show;
@@ -18,7 +18,7 @@ use crate::security::words::safe;
 /// The subcommands of `queue`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum QueueCommand {
-    /// Create a queue and its dead-letter topic, unless it exists with these settings
+    /// Create a queue and its dead-letter topic. Also succeeds if the queue already exists with the same settings
     #[command(after_help = "Examples:\n  tidegate queue create mail -t orders\n  \
         tidegate queue create billing -t orders --order key --filter 'value.total > 0'\n  \
         tidegate queue create hooks -t orders --push https://example.com/hooks")]
@@ -26,22 +26,23 @@ pub(crate) enum QueueCommand {
     Create {
         /// The queue's name
         queue: String,
-        /// `key`: the records of a key one after the other; `priority`: the highest first [default: none]
+        /// Delivery order: `key` delivers each key's records one at a time, in order; `priority` delivers the highest
+        /// priority first [default: none]
         #[arg(long, value_name = "ORDER", value_parser = ["none", "key", "priority"], hide_possible_values = true)]
         order: Option<String>,
-        /// Only records for which this CEL expression is true
+        /// Deliver only records that match this CEL expression
         #[arg(long, value_name = "EXPRESSION")]
         filter: Option<String>,
-        /// Deliver nothing until `queue resume`
+        /// Create the queue paused, so that it delivers nothing until `queue resume`
         #[arg(long)]
         paused: bool,
         #[command(flatten)]
         settings: Box<Settings>,
     },
-    /// List the queues with their figures
+    /// List queues with their statistics
     #[command(after_help = "Examples:\n  tidegate queue list")]
     List,
-    /// Show a queue's settings, its figures, and the keys with the most records
+    /// Show a queue's settings, its statistics, and the keys with the most records
     #[command(after_help = "Examples:\n  tidegate queue describe mail")]
     Describe(Name),
     /// Change the settings of a queue
@@ -49,85 +50,85 @@ pub(crate) enum QueueCommand {
     Alter {
         /// The queue's name
         queue: String,
-        /// Remove the endpoint and its secret
+        /// Stop pushing, and remove the push endpoint and its signing secret
         #[arg(long, conflicts_with = "push")]
         no_push: bool,
         #[command(flatten)]
         settings: Box<Settings>,
     },
-    /// Delete a queue. Its topics stay, also that of its dead letters
+    /// Delete a queue. Its source topics and its dead-letter topic are kept
     #[command(after_help = "Examples:\n  tidegate queue delete mail --yes")]
     Delete {
         /// The queue's name
         queue: String,
-        /// Make the change
+        /// Confirm the deletion
         #[arg(long)]
         yes: bool,
     },
-    /// Stop the deliveries of a queue. Workers can still settle their records
+    /// Pause a queue's deliveries. Workers can still acknowledge records that they have already leased
     #[command(after_help = "Examples:\n  tidegate queue pause mail")]
     Pause(Name),
-    /// Let a paused queue deliver again
+    /// Resume a paused queue's deliveries
     #[command(after_help = "Examples:\n  tidegate queue resume mail")]
     Resume(Name),
-    /// Forget the open records of a queue, and read from another place on
+    /// Move a queue to a new position, discarding the state of its unfinished records
     #[command(
         after_help = "Examples:\n  tidegate queue seek mail --to end --yes\n  tidegate queue seek mail --to 2h --yes"
     )]
     Seek {
         /// The queue's name
         queue: String,
-        /// Where it goes on: start, end, or a time (@2026-11-21T07:00, 1h for an hour ago)
-        #[arg(long, value_name = "PLACE", value_parser = parse_start)]
+        /// The new position: start, end, or a time (@2026-11-21T07:00, or 1h for an hour ago)
+        #[arg(long, value_name = "POSITION", value_parser = parse_start)]
         to: QueueSeek,
-        /// Only in this topic
+        /// Change the position only in this topic
         #[arg(short, long, value_name = "NAME")]
         topic: Option<String>,
-        /// Make the change
+        /// Confirm the change
         #[arg(long)]
         yes: bool,
     },
-    /// Show open records without leasing them
+    /// Show unfinished records without leasing them
     #[command(after_help = "Examples:\n  tidegate queue peek mail\n  tidegate queue peek mail --state delayed\n  \
         tidegate queue peek billing --key u17")]
     Peek {
         /// The queue's name
         queue: String,
-        /// Only records in this state [default without --key: ready]
+        /// Show only records in this state [default without --key: ready]
         #[arg(long, value_name = "STATE", value_parser = ["ready", "blocked", "delayed", "leased", "dead_lettering"])]
         state: Option<String>,
-        /// With the order `key`: only the records of this key
+        /// Show only records with this key; requires a queue created with --order key
         #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
         key: Option<String>,
         /// Show at most this number of records
         #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
         limit: usize,
     },
-    /// Show the dead letters that are neither redriven nor discarded
+    /// Show the dead letters that have not been returned to the queue or discarded
     #[command(after_help = "Examples:\n  tidegate queue dead mail\n  tidegate queue dead mail --from 20 -o ndjson")]
     Dead {
         /// The queue's name
         queue: String,
-        /// Begin at this offset of the dead-letter topic
+        /// Start at this offset in the dead-letter topic
         #[arg(long, value_name = "OFFSET")]
         from: Option<u64>,
         /// Show at most this number of dead letters
         #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
         limit: usize,
     },
-    /// Deliver dead letters again
+    /// Return dead letters to the queue, so that they are delivered again
     #[command(after_help = "Examples:\n  tidegate queue redrive mail --all\n  tidegate queue redrive mail 17 18")]
     Redrive(DeadLetterArguments),
-    /// Give dead letters up. They stay in their topic
+    /// Mark dead letters as discarded. The records stay in the dead-letter topic
     #[command(after_help = "Examples:\n  tidegate queue discard mail 17\n  tidegate queue discard mail --before 100")]
     Discard(DeadLetterArguments),
-    /// Make a new secret for the pushes of a queue. The last one signs too for 24 hours
+    /// Create a new signing secret for a queue's pushes. For 24 hours, pushes are also signed with the previous secret
     #[command(after_help = "Examples:\n  tidegate queue rotate-secret hooks")]
     RotateSecret(Name),
-    /// Send a signed request without records to the endpoint of a queue; exit code 6 unless it succeeds
+    /// Send a signed test request with no records to a queue's push endpoint; exit code 6 if it fails
     #[command(after_help = "Examples:\n  tidegate queue test-push hooks")]
     TestPush(Name),
-    /// Run a command for each record
+    /// Start a worker that runs a command for each record in a queue
     Work(work::Arguments),
 }
 
@@ -145,10 +146,10 @@ pub(crate) struct DeadLetterArguments {
     /// Offsets in the dead-letter topic, as `queue dead` shows them
     #[arg(value_name = "OFFSET", group = "letters")]
     offsets: Vec<u64>,
-    /// All before this offset
+    /// Select all dead letters before this offset
     #[arg(long, value_name = "OFFSET", group = "letters")]
     before: Option<u64>,
-    /// All that are there
+    /// Select all dead letters
     #[arg(long, group = "letters")]
     all: bool,
 }
@@ -195,7 +196,7 @@ async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Resul
             let change = QueueSettings { paused: Some(is_paused), ..QueueSettings::default() };
             changed(
                 &client.alter_queue(queue, &change).await?,
-                if is_paused { "is paused" } else { "delivers" },
+                if is_paused { "is paused" } else { "is resumed" },
                 output,
             )
         }
@@ -223,7 +224,7 @@ async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Resul
             output.result(&attempt, |_| show::answer(&attempt))?;
             if matches!(attempt.status, Some(200..300)) { Ok(()) } else { Err(Failure::CheckFailed) }
         }
-        // `run` has handled it.
+        // `run` has already handled this command.
         QueueCommand::Work(_) => Ok(()),
     }
 }
@@ -231,7 +232,7 @@ async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Resul
 async fn alter(client: &Client, queue: &str, flags: &Settings, no_push: bool, output: &Output) -> Result<(), Failure> {
     let change = flags.to_change();
     if change == QueueSettings::default() && !no_push {
-        return Err(Failure::Usage("name a setting to change; --help lists them".to_owned()));
+        return Err(Failure::Usage("specify a setting to change; --help lists them".to_owned()));
     }
     if no_push {
         client.delete_push(queue).await?;
@@ -239,12 +240,12 @@ async fn alter(client: &Client, queue: &str, flags: &Settings, no_push: bool, ou
     changed(&client.alter_queue(queue, &change).await?, "is changed", output)
 }
 
-/// A new secret is the result, so that a script can keep it.
+/// Reports a change to a queue. A new signing secret goes to standard output, so that a script can capture it.
 fn changed(queue: &Queue, what: &str, output: &Output) -> Result<(), Failure> {
     output.change(queue, &format!("queue {} {what}", safe(&queue.name)))?;
     match &queue.signing_secret {
         Some(secret) if !output.format().is_for_programs() => {
-            output.note("this secret signs its pushes, and is not shown again:");
+            output.note("the queue signs its pushes with this secret, which is shown only once:");
             output.text(&safe(secret))
         }
         _ => Ok(()),
@@ -255,7 +256,7 @@ fn counted(count: u64, what: &str, output: &Output) -> Result<(), Failure> {
     output.change(&json!({"count": count}), &format!("{} {what}", things(count, "dead letter")))
 }
 
-/// Without `--yes`, tells what is at stake.
+/// Unless `--yes` was given, fails with a message that says how many unfinished records the queue has.
 async fn confirm(client: &Client, name: &str, is_confirmed: bool, what: &str) -> Result<(), Failure> {
     if is_confirmed {
         return Ok(());

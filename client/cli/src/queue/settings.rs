@@ -1,4 +1,4 @@
-//! The flags for the settings that a queue can change.
+//! Defines the flags that `queue create` and `queue alter` have in common.
 
 use clap_complete::ArgValueCompleter;
 use tidegate_client::queue::{Backoff, Push, QueueSeek, QueueSettings};
@@ -11,58 +11,59 @@ use crate::syntax::topic_name;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Settings {
-    /// A topic that it reads; can be repeated. In a change, name all of them
+    /// Topic that the queue reads; can be repeated. With `queue alter`, this replaces the whole list of topics
     #[arg(short, long = "topic", value_name = "NAME", add = ArgValueCompleter::new(topic_name::complete))]
     topics: Vec<String>,
-    /// Where it begins in new topics: start, end, or a time (@2026-11-21T07:00, 1h for an hour ago) [default: start]
-    #[arg(long, value_name = "PLACE", value_parser = parse_start, requires = "topics")]
+    /// Where to start reading newly added topics: start, end, or a time (@2026-11-21T07:00, or 1h for an hour ago)
+    /// [default: start]
+    #[arg(long, value_name = "POSITION", value_parser = parse_start, requires = "topics")]
     from: Option<QueueSeek>,
-    /// The time that a worker has for a record [default: 30s]
+    /// How long a worker has to process a record before its lease expires [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_long_duration)]
     lease: Option<u64>,
-    /// After so many failures, a record becomes a dead letter; -1 for no limit [default: 10]
+    /// Number of failed deliveries after which a record is dead-lettered; -1 for no limit [default: 10]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_deliveries: Option<i32>,
-    /// The pause after a record's first failure [default: 1s; with --push 5s]
+    /// Delay before a failed record's first retry [default: 1s, or 5s with --push]
     #[arg(long, value_name = "DURATION", value_parser = parse_long_duration)]
     backoff: Option<u64>,
-    /// Each further failure multiplies the pause by this [default: 2; with --push 4]
+    /// Factor by which the retry delay grows after each further failure [default: 2, or 4 with --push]
     #[arg(long, value_name = "N")]
     backoff_factor: Option<f64>,
-    /// The longest pause [default: 15m; with --push 1d]
+    /// Maximum retry delay [default: 15m, or 1d with --push]
     #[arg(long, value_name = "DURATION", value_parser = parse_long_duration)]
     backoff_max: Option<u64>,
-    /// What becomes of expired records [default: count]
+    /// Whether records whose time to live has expired are only counted, or are dead-lettered [default: count]
     #[arg(long, value_name = "WHAT", value_parser = ["count", "dead_letter"])]
     on_expiry: Option<String>,
-    /// The topic for dead letters; with '' they are only counted [default: QUEUE.dlq]
+    /// Topic to copy dead letters to; use '' to only count them [default: QUEUE.dlq]
     #[arg(long, value_name = "NAME")]
     dead_letter_topic: Option<String>,
-    /// Send the records to this endpoint. The flags below have their defaults unless they are given too
+    /// Push records to this HTTP endpoint. Any push option that you omit is reset to its default
     #[arg(long, value_name = "URL", help_heading = "Pushing")]
     push: Option<String>,
-    /// The most requests at a time [default: 16]
+    /// Maximum number of concurrent push requests [default: 16]
     #[arg(long, value_name = "N", requires = "push", help_heading = "Pushing")]
     push_concurrency: Option<u32>,
-    /// The most records in a request [default: 1]
+    /// Maximum number of records in a push request [default: 1]
     #[arg(long, value_name = "N", requires = "push", help_heading = "Pushing")]
     push_records: Option<u32>,
-    /// The time for one request [default: 30s]
+    /// Timeout for each push request [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_long_duration, requires = "push", help_heading = "Pushing")]
     push_timeout: Option<u64>,
-    /// Send the value of one record as it is, not JSON
+    /// Send each record's raw value as the request body instead of wrapping it in JSON
     #[arg(long, requires = "push", help_heading = "Pushing")]
     push_raw: bool,
 }
 
-/// Parses a place that is the same in all partitions.
+/// Parses a position that applies to all partitions: `start`, `end` or a time.
 pub(super) fn parse_start(text: &str) -> Result<QueueSeek, String> {
     match text.parse::<PositionArgument>().map_err(|error| error.to_string())? {
         PositionArgument::Start => Ok(QueueSeek::Earliest),
         PositionArgument::End => Ok(QueueSeek::Latest),
         place => {
             let time = place.time(SystemClock::new().wall().millis());
-            time.map(QueueSeek::Timestamp).ok_or_else(|| "a queue takes start, end or a time, and no offset".to_owned())
+            time.map(QueueSeek::Timestamp).ok_or_else(|| "expected start, end or a time, not an offset".to_owned())
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Queues and their records as text.
+//! Formats queues and their records for display.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tidegate_types::amount;
 
 use crate::security::words::{listed, safe};
 
-/// The characters of a key or value in a table.
+/// The maximum number of characters of a key or value that a table shows.
 const TEXT_WIDTH: usize = 40;
 
 pub(super) fn list(queues: &[Queue], output: &Output) -> Result<(), Failure> {
@@ -140,7 +140,7 @@ fn keys_table(style: OutputStyle, keys: &[LongKey]) -> String {
 }
 
 pub(super) fn answer(attempt: &PushAttempt) -> String {
-    let status = attempt.status.map(|status| format!("the endpoint has answered {status}"));
+    let status = attempt.status.map(|status| format!("the endpoint returned {status}"));
     safe(&attempt.error.clone().or(status).unwrap_or_default())
 }
 

@@ -1,4 +1,4 @@
-//! `queue work`: runs a command for each record.
+//! Implements `queue work`, a worker that runs an external command for each record.
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
@@ -22,17 +22,20 @@ use tokio::time::timeout;
 use crate::invocation::Invocation;
 use crate::security::words::safe;
 
-/// The exit code for input that can never succeed: `EX_DATAERR` of sysexits.h.
+/// The exit code with which the worker's command rejects a record that can never be processed (`EX_DATAERR` in
+/// sysexits.h).
 const EXIT_REJECT: i32 = 65;
-/// A longer key is left out of the environment. Linux starts no program with a variable of 128 KiB.
+/// The longest key passed in `RECORD_KEY`. Linux cannot start a program if an environment variable reaches 128 KiB.
 const KEY_BYTES_MAX: usize = 32 << 10;
 
 const HELP: &str = "\
-The command gets the value on standard input, and these variables: RECORD_ID, RECORD_TOPIC,
-RECORD_PARTITION, RECORD_OFFSET, RECORD_DELIVERY, and RECORD_KEY if the key fits into one.
-Exit code 0 acknowledges the record, 65 makes a dead letter of it, and any other is a failure.
-The lease is extended while the command runs. If it ends all the same, the command is killed.
-Ctrl-C lets the running commands finish. A second one kills them.
+The command receives the record's value on standard input, and the environment variables
+RECORD_ID, RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_DELIVERY and RECORD_KEY.
+RECORD_KEY is not set if the key is missing, is longer than 32 KiB, or contains a NUL byte.
+
+Exit code 0 acknowledges the record, 65 dead-letters it, and any other code is a failed delivery.
+The worker extends the lease while the command runs, and kills the command if the lease is lost.
+After Ctrl-C, the worker waits for running commands to finish. A second Ctrl-C kills them.
 
 Examples:
   tidegate queue work mail -- ./send-mail
@@ -43,13 +46,13 @@ Examples:
 pub(crate) struct Arguments {
     /// The queue's name
     queue: String,
-    /// The number of commands that run at a time
+    /// Number of commands to run concurrently
     #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     jobs: u16,
-    /// The length of leases, in place of the queue's
+    /// Lease duration [default: the queue's setting]
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     lease: Option<Duration>,
-    /// End when no command has run for this time
+    /// Exit after being idle for this long
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     until_idle: Option<Duration>,
     /// The command and its arguments
@@ -60,7 +63,7 @@ pub(crate) struct Arguments {
 struct Runner<'r> {
     arguments: &'r Arguments,
     output: &'r Output,
-    /// The number of commands that run.
+    /// The number of child processes that are currently running, each for one record.
     running: watch::Sender<usize>,
     done: Cell<u64>,
     failed: Cell<u64>,
@@ -96,7 +99,7 @@ impl Runner<'_> {
         let Arguments { queue, jobs, lease, .. } = self.arguments;
         let mut signals = Signals::listen()?;
         let client = invocation.client()?;
-        // A wrong address or name is an error at the start. Later, the worker waits for the node.
+        // Fail at startup if the address or queue name is wrong. After that, the worker waits out any outage.
         tokio::select! {
             described = invocation.watched(client.describe_queue(queue)) => described?,
             signal = signals.next() => return Err(signal.failure()),
@@ -161,7 +164,7 @@ impl Runner<'_> {
             return AckType::Ack;
         }
 
-        // The command has failed because of its reader, as in `| head`. So would each further one.
+        // The command failed because standard output was closed, as with `| head`. Every later command would fail too.
         if has_lost_reader() {
             self.must_stop.notify_one();
             return AckType::Release;
@@ -178,7 +181,7 @@ impl Runner<'_> {
     }
 }
 
-/// Whether standard output, which the commands share, is a pipe that nobody reads any more.
+/// Whether standard output, which the worker's child processes inherit, is a pipe whose reader has closed it.
 fn has_lost_reader() -> bool {
     let output = std::io::stdout();
     let mut polled = [PollFd::new(&output, PollFlags::empty())];
@@ -186,7 +189,8 @@ fn has_lost_reader() -> bool {
         && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
-/// A command in a process group of its own, which a terminal's Ctrl-C does not reach. Dropping it kills the group.
+/// The child process that handles one record. It has its own process group, so that Ctrl-C at the terminal does not
+/// reach it. Dropping this value kills the group.
 struct Running<'r> {
     runner: &'r Runner<'r>,
     place: &'r str,
@@ -215,13 +219,14 @@ impl<'r> Running<'r> {
         let input = child.stdin.take();
         runner.running.send_modify(|running| *running += 1);
         let running = Self { runner, place, child, has_ended: false };
-        // A command need not read its input.
+        // Write errors are ignored, because a command does not have to read its input.
         let write = move || input.map(|mut input| input.write_all(record.value.as_bytes().unwrap_or_default()));
         std::thread::Builder::new().spawn(write)?;
         Ok(running)
     }
 
-    /// The process keeps its id until this value reaps it, so a kill cannot reach another one.
+    /// Waits for the command to exit. Its process id cannot be reused until it is reaped here, so a kill never hits an
+    /// unrelated process.
     async fn end(mut self) -> std::io::Result<ExitStatus> {
         let id = Pid::from_child(&self.child);
         let (ended, has_ended) = tokio::sync::oneshot::channel();
@@ -238,7 +243,7 @@ impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.runner.running.send_modify(|running| *running -= 1);
         if !self.has_ended {
-            // An error means that it has just ended.
+            // An error means that the process has just exited.
             let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
             let _ = self.child.wait();
             self.runner

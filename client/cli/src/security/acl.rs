@@ -1,4 +1,4 @@
-//! `acl …`: lists, changes and checks the rules for who may do what.
+//! Implements the `acl` commands, which list, change and check access control lists.
 
 use tidegate_client::security::{
     Acl, AclChange, AclCheck, AclFilter, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
@@ -17,24 +17,24 @@ pub(crate) enum AclCommand {
         after_help = "Examples:\n  tidegate acl list\n  tidegate acl list --principal User:anna --resource topic:orders"
     )]
     List(ListArguments),
-    /// Allow or deny operations. A denial wins over everything that allows
+    /// Add ACLs that allow or deny operations. A deny ACL overrides every allow ACL
     #[command(
         after_help = "Examples:\n  tidegate acl add User:anna read,write topic:orders\n  tidegate acl add Group:ops describe cluster\n  \
                             tidegate acl add 'User:*' all 'topic:payroll.*' --deny"
     )]
     Add(RuleArguments),
-    /// Remove ACLs, which are written as for `acl add`
+    /// Remove ACLs. Takes the same arguments as `acl add`
     #[command(after_help = "Examples:\n  tidegate acl remove User:anna write topic:orders")]
     Remove(RuleArguments),
-    /// Add the ACLs that a role needs
+    /// Add the ACLs for a common role, such as producer or consumer
     #[command(after_help = "Examples:\n  tidegate acl grant producer User:shop --topic orders\n  \
                             tidegate acl grant consumer User:billing --topic orders --group-prefix billing.\n  \
                             tidegate acl grant operator Group:ops")]
     Grant(GrantArguments),
-    /// Remove the ACLs of a role, also those that another role of the principal needs
+    /// Remove a role's ACLs, even if the principal also needs some of them for another role
     #[command(after_help = "Examples:\n  tidegate acl revoke producer User:shop --topic orders")]
     Revoke(GrantArguments),
-    /// Say whether a principal may do something, and why; exit code 6 if it may not
+    /// Check whether a principal may perform an operation, and explain why; exit code 6 if it is denied
     #[command(after_help = "Examples:\n  tidegate acl check User:anna read topic:orders\n  \
                             tidegate acl check User:sso/ben alter cluster --member-of sso/ops")]
     Check(CheckArguments),
@@ -42,26 +42,26 @@ pub(crate) enum AclCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArguments {
-    /// Only ACLs that name this principal
+    /// List only ACLs for this principal
     #[arg(long, value_parser = principal)]
     principal: Option<String>,
-    /// Only ACLs that name this resource: topic:NAME, group:NAME, transactional_id:NAME or cluster
+    /// List only ACLs for this resource: topic:NAME, group:NAME, transactional_id:NAME or cluster
     #[arg(long, value_parser = Resource::parse)]
     resource: Option<Resource>,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RuleArguments {
-    /// User:NAME, Group:NAME, or User:* for all
+    /// User:NAME, Group:NAME, or User:* for all users
     #[arg(value_parser = principal)]
     principal: String,
-    /// With commas: read, write, create, delete, alter, describe, describe_configs, alter_configs or all
+    /// Comma-separated: read, write, create, delete, alter, describe, describe_configs, alter_configs or all
     #[arg(value_parser = operations)]
     operations: Operations,
-    /// topic:NAME, group:NAME, transactional_id:NAME or cluster. A * at the end of the name stands for any rest
+    /// topic:NAME, group:NAME, transactional_id:NAME or cluster. End the name with * to match a prefix
     #[arg(value_parser = Resource::parse)]
     resource: Resource,
-    /// The ACL denies the operations
+    /// Deny the operations instead of allowing them
     #[arg(long)]
     deny: bool,
     /// The ACL applies only to clients with this IP address
@@ -69,7 +69,7 @@ pub(crate) struct RuleArguments {
     host: String,
 }
 
-/// The value of one argument. Clap would take a field of type `Vec` for several arguments.
+/// The operations in one comma-separated argument. The alias keeps clap from treating the `Vec` as several arguments.
 type Operations = Vec<Operation>;
 
 fn operations(text: &str) -> Result<Operations, String> {
@@ -78,10 +78,10 @@ fn operations(text: &str) -> Result<Operations, String> {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GrantArguments {
-    /// producer or browser-tail (need a topic), consumer (needs a topic and a group), or operator
+    /// The role: producer or browser-tail (both require a topic), consumer (requires a topic and a group), or operator
     #[arg(value_parser = template)]
     template: AclTemplate,
-    /// User:NAME, Group:NAME, or User:* for all
+    /// User:NAME, Group:NAME, or User:* for all users
     #[arg(value_parser = principal)]
     principal: String,
     /// The topic
@@ -102,7 +102,7 @@ pub(crate) struct GrantArguments {
 }
 
 fn template(text: &str) -> Result<AclTemplate, String> {
-    api_name(text).ok_or_else(|| "a template is producer, consumer, browser-tail or operator".to_owned())
+    api_name(text).ok_or_else(|| "the role must be producer, consumer, browser-tail or operator".to_owned())
 }
 
 #[derive(Debug, clap::Args)]
@@ -116,7 +116,7 @@ pub(crate) struct CheckArguments {
     /// topic:NAME, group:NAME, transactional_id:NAME or cluster
     #[arg(value_parser = Resource::parse)]
     resource: Resource,
-    /// A group of users that the principal belongs to, as an identity provider says; can be repeated
+    /// Assume that an identity provider lists the principal in this user group; can be repeated
     #[arg(long, value_name = "GROUP")]
     member_of: Vec<String>,
     /// The client's IP address
@@ -154,7 +154,7 @@ impl GrantArguments {
             AclTemplate::Operator => ((false, false), "takes no topic and no group"),
         };
         if (topic.is_some(), group.is_some()) != needed {
-            return Err(Failure::Usage(format!("this template {rule}")));
+            return Err(Failure::Usage(format!("this role {rule}")));
         }
         Ok(vec![Grant {
             template: self.template,
@@ -205,7 +205,7 @@ async fn list(arguments: &ListArguments, invocation: &Invocation) -> Result<(), 
 async fn alter(change: &AclChange, invocation: &Invocation) -> Result<(), Failure> {
     let changed = invocation.client()?.alter_acls(change).await?;
     let is_removal = !change.remove.is_empty() || !change.revoke.is_empty();
-    // A mistyped removal must not look as if it had taken a right away.
+    // Fail if nothing matched, so that a typo does not look like a successfully removed permission.
     if is_removal && changed.removed.is_empty() {
         return Err(Failure::NotFound("there is no such ACL; `tidegate acl list` lists them".to_owned()));
     }
@@ -218,7 +218,7 @@ async fn alter(change: &AclChange, invocation: &Invocation) -> Result<(), Failur
 
 async fn check(arguments: &CheckArguments, invocation: &Invocation) -> Result<(), Failure> {
     if arguments.resource.pattern == PatternType::Prefixed {
-        return Err(Failure::Usage("a check is about one resource: its name cannot end with *".to_owned()));
+        return Err(Failure::Usage("an ACL check applies to one resource, so the name cannot end with *".to_owned()));
     }
     let question = AclCheck {
         principal: arguments.principal.clone(),

@@ -1,4 +1,4 @@
-//! `login`, `logout` and `whoami`. A login is a token in a context. No password is stored.
+//! Implements `login`, `logout` and `whoami`. Logging in stores a token in a context. Passwords are never stored.
 
 use serde_json::json;
 use tidegate_client::Error;
@@ -22,7 +22,7 @@ Examples:
   tidegate login --server https://events.example.org < admin.token
 
 Without --user, the token or API key comes from --token, the terminal or standard input.
-The token is kept in the server's context, which is added if there is none. The password is not kept.";
+The token is stored in the server's context, which is created if needed. Passwords are not stored.";
 
 /// The arguments of `login`.
 #[derive(Debug, clap::Args)]
@@ -31,14 +31,14 @@ pub(crate) struct Arguments {
     /// The user's name. The password is read from the terminal or from standard input
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// How long the login of --user lasts, at most 30d [default: 12h]
+    /// How long a login with --user stays valid, at most 30d [default: 12h]
     #[arg(long, value_name = "DURATION", requires = "user", value_parser = lifetime)]
     expires: Option<u64>,
 }
 
 pub(crate) fn login(arguments: &Arguments, invocation: &Invocation) -> Result<(), Failure> {
     invocation.block_on(store_login(arguments, invocation)).map_err(|failure| match failure {
-        // The usual advice is to log in.
+        // Replace the usual advice to log in, which would not help here.
         Failure::Advised(Error::Problem(problem), _) if problem.known_code() == Some(ErrorCode::Unauthenticated) => {
             Failure::Advised(Error::Problem(problem), "nothing was stored".to_owned())
         }
@@ -111,24 +111,24 @@ pub(crate) fn logout(invocation: &Invocation) -> Result<(), Failure> {
                 .output
                 .change(&json!({"revoked": false}), &format!("there is no login for {}", server.url));
         };
-        // The token leaves the file even if no node answers.
+        // Remove the token from the file even if no node responds.
         contexts.write()?;
         let Some(id) = minted_id else {
             let message =
-                format!("logged out of context {name}; the token stays valid, because `login` has not created it");
+                format!("logged out of context {name}; the token stays valid, because `login` did not create it");
             return invocation.output.change(&json!({"context": name, "revoked": false}), &message);
         };
         match invocation
             .watched(invocation.client_with(&server.url, &access.with_token(&token))?.revoke_token(&id))
             .await
         {
-            // A token that is refused has ended already.
+            // If the node rejects the token, it has already expired or been revoked.
             Err(error)
                 if error.problem().is_none_or(|problem| problem.known_code() != Some(ErrorCode::Unauthenticated)) =>
             {
                 Err(Failure::Advised(
                     error,
-                    format!("the login is removed, but its token is not revoked: `tidegate token revoke {id}`"),
+                    format!("the login is removed, but its token is not revoked: run `tidegate token revoke {id}`"),
                 ))
             }
             _ => invocation.output.change(

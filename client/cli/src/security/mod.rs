@@ -1,4 +1,4 @@
-//! Commands about who may do what.
+//! Implements the commands for authentication, authorization and quotas.
 //!
 //! | module | subject |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! `producer …`: the names that producers have bound.
+//! Implements the `producer` commands. A producer can bind (register) a name to its producer id; these commands list
+//! the names and unbind (release) them.
 
 use tidegate_client::security::ProducerName;
 use tidegate_transfer::failure::Failure;
@@ -10,25 +11,25 @@ use crate::invocation::Invocation;
 /// The subcommands of `producer`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ProducerCommand {
-    /// List the bound names
+    /// List the names under which users' producers have registered
     #[command(after_help = "Examples:\n  tidegate producer list\n  tidegate producer list User:shop")]
     List {
-        /// Only the names of this user
+        /// List only this user's producer names
         #[arg(value_parser = principal)]
         principal: Option<String>,
     },
-    /// Unbind names of a user. A running producer has to bind its name again
+    /// Release the names that a user's producers have registered. A running producer must then register its name again
     #[command(
         after_help = "Examples:\n  tidegate producer unbind User:shop till-7\n  tidegate producer unbind User:shop --all"
     )]
     Unbind {
-        /// The user; User:ANONYMOUS for names that were bound without accounts
+        /// The user who owns the producer names; User:ANONYMOUS for names that were registered without accounts
         #[arg(value_parser = principal)]
         principal: String,
-        /// The name
+        /// The producer name to release
         #[arg(required_unless_present = "all")]
         name: Option<String>,
-        /// Unbind all names of the user
+        /// Release all of the user's producer names
         #[arg(long, conflicts_with = "name")]
         all: bool,
     },
@@ -47,7 +48,9 @@ pub(crate) fn run(command: &ProducerCommand, invocation: &Invocation) -> Result<
                 let mut names = client.list_producer_names(Some(principal)).await?;
                 names.retain(|it| name.as_ref().is_none_or(|name| it.name == *name));
                 if names.is_empty() {
-                    return Err(Failure::NotFound(format!("{principal} has no such producer name")));
+                    return Err(Failure::NotFound(format!(
+                        "{principal} has no such producer name; `tidegate producer list` shows the registered names"
+                    )));
                 }
 
                 client.unbind_producer_names(principal, name.as_deref()).await?;

@@ -6,10 +6,10 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use tidegate_client::Secret;
 use tidegate_transfer::failure::Failure;
 
-/// A longer line is no password and no token.
+/// The maximum length of a line containing a password or token.
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
-/// Turns the terminal's echo off until it is dropped, which Ctrl-C does, too.
+/// Disables terminal echo until this guard is dropped, which also happens on Ctrl-C.
 struct NoEcho(Termios);
 
 impl NoEcho {

@@ -1,4 +1,4 @@
-//! `quota …`: limits for the requests of principals.
+//! Implements the `quota` commands, which manage the rate limits of principals and show their resource usage.
 
 use tidegate_client::security::{Quota, Rate, Usage};
 use tidegate_transfer::failure::Failure;
@@ -14,14 +14,14 @@ pub(crate) enum QuotaCommand {
     /// List the quotas
     #[command(after_help = "Examples:\n  tidegate quota list")]
     List,
-    /// Show what users hold of the pools that they share, the fullest first
+    /// Show each user's usage of shared resources, starting with the users closest to a limit
     #[command(after_help = "Examples:\n  tidegate quota usage\n  tidegate quota usage User:anna")]
     Usage {
-        /// Only what this user holds
+        /// Show only this user's usage
         #[arg(value_parser = principal)]
         principal: Option<String>,
     },
-    /// Replace a principal's limits. They apply on each node
+    /// Set a principal's quota, replacing all of its previous limits. Each node enforces the quota separately
     #[command(after_help = "Examples:\n  tidegate quota set User:anna --requests-per-second 100 --in-flight 10\n  \
                             tidegate quota set 'User:*' --bytes-in-per-second 1000000")]
     Set {
@@ -42,22 +42,22 @@ pub(crate) enum QuotaCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RateArguments {
-    /// The most requests per second
+    /// Maximum requests per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     requests_per_second: Option<u64>,
-    /// The most bytes of requests per second
+    /// Maximum request bytes per second
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     bytes_in_per_second: Option<u64>,
-    /// The most bytes of responses per second
+    /// Maximum response bytes per second
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     bytes_out_per_second: Option<u64>,
-    /// The most concurrent requests, sockets and streams
+    /// Maximum number of concurrent requests, sockets and streams
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     in_flight: Option<u64>,
 }
 
 impl RateArguments {
-    /// `None` if no flag is given.
+    /// Returns the rate limits given in the flags; `None` if no limit was given.
     pub(super) fn rate(&self) -> Option<Rate> {
         let Self { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight } = *self;
         Some(Rate { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight })
@@ -96,7 +96,7 @@ pub(crate) fn run(command: &QuotaCommand, invocation: &Invocation) -> Result<(),
     }))
 }
 
-/// The columns of [`rate_fields`].
+/// The table headings for a quota's limits, in the order of [`rate_fields`].
 pub(super) const RATE_COLUMNS: [&str; 4] = ["REQUESTS/S", "BYTES IN/S", "BYTES OUT/S", "IN FLIGHT"];
 
 pub(super) fn rate_fields(rate: &Rate) -> [Field; 4] {

@@ -1,4 +1,4 @@
-//! `token …`: creates, lists and revokes tokens.
+//! Implements the `token` commands, which create, list and revoke tokens.
 
 use serde_json::json;
 use tidegate_client::security::{
@@ -18,22 +18,23 @@ Examples:
   tidegate token create --action read,write --topic-prefix chat. --expires 1h --requests-per-second 20
   tidegate token create --action read,write --topic chat --write-header author=ann --filter 'headers.room == \"a\"'
 
-A token lasts 10 minutes by default, and at most 30 days. It ends with your own credential, and cannot do more than that.";
+A token is valid for 10 minutes by default, and for at most 30 days. It never outlives the
+credential that created it, and never has more permissions than that credential.";
 
 /// The subcommands of `token`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Create a token of your principal, and print it. It is shown only once
+    /// Create a token for your own principal and print it. The token is shown only once
     #[command(after_help = CREATE_HELP)]
     Create(Box<TokenArguments>),
-    /// List your tokens and API keys; an administrator sees all
+    /// List your tokens and API keys; administrators see every user's
     #[command(after_help = "Examples:\n  tidegate token list\n  tidegate token list --principal User:anna -o wide")]
     List {
-        /// Only those of this principal
+        /// List only this principal's tokens and API keys
         #[arg(long, value_parser = principal)]
         principal: Option<String>,
     },
-    /// Revoke a token or an API key, and all tokens that it has created
+    /// Revoke a token or an API key, and all tokens that were created with it
     #[command(after_help = "Examples:\n  tidegate token revoke 3f9a1c0e5b7d2a64")]
     Revoke {
         /// The id that `token list` shows
@@ -44,43 +45,43 @@ pub(crate) enum TokenCommand {
 /// The settings of a token or an API key.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TokenArguments {
-    /// A name for the list of tokens
+    /// A name to show in `token list`
     #[arg(long)]
     name: Option<String>,
-    /// How long it is valid, such as 10m, 12h or 30d
+    /// How long the credential is valid, such as 10m, 12h or 30d
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     expires: Option<u64>,
-    /// Allow only these operations, such as read,write, on the topics and groups that other flags name
+    /// Allow only these operations, such as read,write, on the resources given with --topic, --group and related flags
     #[arg(long = "action", value_name = "OPERATIONS", value_delimiter = ',', value_parser = operation)]
     actions: Vec<Operation>,
-    /// A topic for --action; can be repeated
+    /// Allow --action on this topic; can be repeated
     #[arg(long = "topic", value_name = "NAME")]
     topics: Vec<String>,
-    /// All topics whose names begin with this text; can be repeated
+    /// Allow --action on all topics with this prefix; can be repeated
     #[arg(long = "topic-prefix", value_name = "PREFIX")]
     topic_prefixes: Vec<String>,
-    /// A consumer group for --action; can be repeated
+    /// Allow --action on this consumer group; can be repeated
     #[arg(long = "group", value_name = "NAME")]
     groups: Vec<String>,
-    /// All consumer groups whose names begin with this text; can be repeated
+    /// Allow --action on all consumer groups with this prefix; can be repeated
     #[arg(long = "group-prefix", value_name = "PREFIX")]
     group_prefixes: Vec<String>,
-    /// A transactional id for --action; can be repeated. A * at its end stands for any rest
+    /// Allow --action on this transactional id; can be repeated. End the id with * to match a prefix
     #[arg(long = "transactional-id", value_name = "NAME")]
     transactional_ids: Vec<String>,
     /// Allow --action on the cluster
     #[arg(long)]
     cluster: bool,
-    /// Let it write only records with this key. A * at its end stands for any rest
+    /// Allow writing only records with this key. End the key with * to match a prefix
     #[arg(long, value_name = "KEY", requires = "actions")]
     write_key: Option<String>,
-    /// Let the node add this header to each record that it writes; can be repeated
+    /// Header that the node adds to every record written with this credential; can be repeated
     #[arg(long = "write-header", value_name = "NAME=VALUE", requires = "actions", value_parser = header)]
     write_headers: Vec<(String, String)>,
-    /// Let it read only records for which this CEL expression is true
+    /// Allow reading only records that match this CEL expression
     #[arg(long, value_name = "EXPRESSION", requires = "actions")]
     filter: Option<String>,
-    /// Let it create tokens although it has --action
+    /// Allow the credential to create tokens even though --action restricts it
     #[arg(long)]
     can_mint: bool,
     #[command(flatten)]
@@ -137,7 +138,7 @@ impl TokenArguments {
 }
 
 fn header(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("a header is NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("a header must be NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
@@ -161,7 +162,7 @@ pub(crate) fn run(command: &TokenCommand, invocation: &Invocation) -> Result<(),
     }))
 }
 
-/// Names what has stopped together with a credential.
+/// Warns about the queues that a revocation stopped and the transactions that it aborted.
 pub(super) fn warn_of_effects(revocation: &Revocation, output: &Output) {
     for queue in &revocation.stalled_queues {
         output.warning(&format!(
@@ -174,7 +175,7 @@ pub(super) fn warn_of_effects(revocation: &Revocation, output: &Output) {
     }
 }
 
-/// Writes the secret alone to standard output, so that `$(…)` gets it.
+/// Prints a new token. Only its secret goes to standard output, so that a script can capture it with `$(…)`.
 pub(super) fn show_created(created: &CreatedToken, output: &Output) -> Result<(), Failure> {
     let TokenInfo { id, kind, principal, expires_at, .. } = &created.info;
     if !output.format().is_for_programs() {

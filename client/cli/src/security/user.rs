@@ -1,4 +1,4 @@
-//! `user …`: users that the cluster stores, with their passwords, groups and API keys.
+//! Implements the `user` commands, which manage the cluster's users and their passwords, groups and API keys.
 
 use serde::Serialize;
 use tidegate_client::Client;
@@ -15,7 +15,7 @@ use crate::invocation::Invocation;
 /// The subcommands of `user`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum UserCommand {
-    /// Create a user. It may do nothing until an ACL allows it
+    /// Create a user. The user has no permissions until an ACL grants them
     #[command(
         after_help = "Examples:\n  tidegate user create billing\n  tidegate user create anna --with-password --group ops"
     )]
@@ -25,14 +25,14 @@ pub(crate) enum UserCommand {
         /// Set a password, which is read from the terminal or from standard input
         #[arg(long)]
         with_password: bool,
-        /// A group of users that it belongs to; can be repeated
+        /// Add the user to this user group; can be repeated
         #[arg(long = "group", value_name = "NAME")]
         groups: Vec<String>,
     },
     /// List the users
     #[command(after_help = "Examples:\n  tidegate user list")]
     List,
-    /// List the addresses whose wrong passwords still count on this node, and whether they are throttled
+    /// List the client addresses with recent failed logins on this node, and whether they are throttled
     #[command(after_help = "Examples:\n  tidegate user failed-logins")]
     FailedLogins,
     /// Show a user with its ACLs, tokens and API keys
@@ -47,7 +47,7 @@ pub(crate) enum UserCommand {
         /// The user's name
         user: String,
     },
-    /// Replace the groups that a user belongs to. ACLs name them as Group:NAME
+    /// Replace the groups that a user belongs to. ACLs refer to these groups as Group:NAME
     #[command(after_help = "Examples:\n  tidegate user groups anna ops billing\n  tidegate user groups anna --none")]
     Groups {
         /// The user's name
@@ -59,7 +59,7 @@ pub(crate) enum UserCommand {
         #[arg(long, conflicts_with = "groups")]
         none: bool,
     },
-    /// Create an API key of a user, and print it. It is shown only once, and has no end by default
+    /// Create an API key for a user and print it. The key is shown only once, and by default never expires
     #[command(after_help = "Examples:\n  tidegate user key billing > billing.token\n  \
                             tidegate user key billing --name reports --action read --topic orders --expires 90d")]
     Key {
@@ -73,7 +73,7 @@ pub(crate) enum UserCommand {
     Delete {
         /// The user's name
         user: String,
-        /// Make the change
+        /// Confirm the deletion
         #[arg(long)]
         yes: bool,
     },
@@ -109,7 +109,7 @@ pub(crate) fn run(command: &UserCommand, invocation: &Invocation) -> Result<(), 
                 output.named(user, &details, |style| details.text(style))
             }
             UserCommand::Passwd { user } => {
-                // A change of an unknown user would create it.
+                // Check that the user exists, because changing an unknown user would create it.
                 invocation.watched(client.describe_user(user)).await?;
                 let change = UserChange { password: Some(prompt::new_password().await?), groups: None };
                 output.change(

@@ -1,11 +1,11 @@
-//! Principals, operations, resources and lifetimes as text: in arguments and in tables.
+//! Parses and formats principals, operations, resources and lifetimes for arguments and tables.
 
 use serde::de::DeserializeOwned;
 use tidegate_client::security::{Acl, NamePattern, Operation, PatternType, ResourceType, Scope};
 use tidegate_transfer::syntax::time::{LONG_DURATION, parse_long_duration, shown};
 use tidegate_transfer::terminal::screen::visible;
 
-/// Parses `User:NAME` or `Group:NAME`. A name alone is a user's.
+/// Parses `User:NAME` or `Group:NAME`. A name without a prefix means a user.
 pub(super) fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         None if !text.is_empty() => Ok(format!("User:{text}")),
@@ -14,7 +14,7 @@ pub(super) fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses a name of the API. Hyphens can stand for underscores.
+/// Parses an enum value by its name in the API. Hyphens are accepted in place of underscores.
 pub(super) fn api_name<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_value(text.replace('-', "_").into()).ok()
 }
@@ -26,17 +26,17 @@ pub(super) fn operation(text: &str) -> Result<Operation, String> {
     })
 }
 
-/// The resources of an ACL.
+/// The resource pattern that an ACL applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Resource {
     pub(super) kind: ResourceType,
     pub(super) pattern: PatternType,
-    /// Empty for the cluster.
+    /// The resource's name or name prefix; empty if the resource is the cluster.
     pub(super) name: String,
 }
 
 impl Resource {
-    /// Parses `cluster`, or a kind and a name, such as `topic:NAME`. A `*` at the end of the name stands for any rest.
+    /// Parses `cluster`, or a resource type and a name, such as `topic:NAME`. A trailing `*` makes the name a prefix.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (kind, name) = match text.split_once(':') {
             None if text == "cluster" => (ResourceType::Cluster, ""),
@@ -52,13 +52,13 @@ impl Resource {
         Ok(Self { kind, pattern, name: prefix.unwrap_or(name).to_owned() })
     }
 
-    /// The name for a request; `None` for the cluster.
+    /// Returns the resource name to send in an API request; `None` if the resource is the cluster.
     pub(super) fn named(&self) -> Option<String> {
         Some(self.name.clone()).filter(|name| !name.is_empty())
     }
 }
 
-/// An ACL's resources, as [`Resource::parse`] reads them.
+/// Formats an ACL's resource pattern in the syntax that [`Resource::parse`] accepts, such as `topic:orders`.
 pub(super) fn resource_text(acl: &Acl) -> String {
     match (acl.resource_type, acl.pattern_type) {
         (ResourceType::Cluster, _) => "cluster".to_owned(),
@@ -67,7 +67,7 @@ pub(super) fn resource_text(acl: &Acl) -> String {
     }
 }
 
-/// A scope as `read, write on topic:orders, group:app.*`.
+/// Formats the permissions that a token is restricted to, such as `read, write on topic:orders, group:app.*`.
 pub(super) fn scope_text(scope: &Scope) -> String {
     let text = |kind: &str, pattern: &NamePattern| match pattern {
         NamePattern::Name(name) => format!("{kind}:{}", safe(name)),
@@ -91,23 +91,23 @@ pub(super) fn scope_text(scope: &Scope) -> String {
     writes.chain(filter).fold(permissions, |text, rule| text + &rule)
 }
 
-/// The texts with commas, or `-` if there is none.
+/// Joins `texts` with commas. Returns `-` for an empty list.
 pub(crate) fn listed<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> String {
     let texts: Vec<String> = texts.into_iter().map(|text| safe(text.as_ref())).collect();
     if texts.is_empty() { "-".to_owned() } else { texts.join(", ") }
 }
 
-/// Names of tokens and principals come from other users, and may contain control characters.
+/// Escapes control characters, which other users can put into the names of tokens and principals.
 pub(crate) fn safe(text: &str) -> String {
     visible(text.as_bytes())
 }
 
-/// `ends at TIME` or `does not end`.
+/// Describes when a credential expires.
 pub(super) fn end_text(expires_at: Option<i64>) -> String {
-    expires_at.map_or_else(|| "does not end".to_owned(), |end| format!("ends at {}", shown(end)))
+    expires_at.map_or_else(|| "does not expire".to_owned(), |end| format!("expires at {}", shown(end)))
 }
 
-/// Parses a lifetime, which can be in days. Returns milliseconds.
+/// Parses a credential's lifetime, such as `30d`, into milliseconds. Rejects zero.
 pub(super) fn lifetime(text: &str) -> Result<u64, String> {
     Some(parse_long_duration(text)?).filter(|millis| *millis > 0).ok_or_else(|| LONG_DURATION.to_owned())
 }

@@ -1,4 +1,4 @@
-//! Values that the arguments of several commands have.
+//! Parsers for argument values that several commands use.
 
 pub mod config_keys;
 pub(crate) mod size;

@@ -1,4 +1,4 @@
-//! Names of topics as arguments: their syntax, and their completion from the node that the command line names.
+//! Validates topic names in arguments, and completes them by asking the selected node for its topics.
 
 use std::ffi::{OsStr, OsString};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tidegate_types::name::NameError;
 use crate::completion::candidates;
 use crate::invocation::Invocation;
 
-/// A completion without an answer from the node by then is empty.
+/// If the node does not respond within this time, no completions are offered.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The name of a topic that exists.
@@ -20,14 +20,14 @@ pub(crate) struct TopicName {
     pub(crate) topic: String,
 }
 
-/// Checks the syntax of a topic's name. Other text could change the path of the request.
+/// Validates a topic name. The name becomes part of the request path, which arbitrary text could alter.
 pub(crate) fn parse(text: &str) -> Result<String, NameError> {
     tidegate_types::TopicName::new(text).map(String::from)
 }
 
 /// Completes names of topics, except those that are on the command line already.
 pub(crate) fn complete(current: &OsStr) -> Vec<CompletionCandidate> {
-    /// `tidegate`, a command and its subcommand.
+    /// The number of words on the command line before the first topic name: `tidegate`, a command and a subcommand.
     const WORDS_BEFORE: usize = 3;
     let Some(prefix) = current.to_str() else { return Vec::new() };
     let words: Vec<OsString> = std::env::args_os().skip_while(|word| word != "--").skip(1).collect();

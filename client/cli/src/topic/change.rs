@@ -1,5 +1,5 @@
-//! The commands that change topics. Each shows its plan first, and stops there if records can be deleted and `--yes` is
-//! missing.
+//! Implements the commands that change topics. If a change can delete records and `--yes` is missing, the command only
+//! shows its plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub(crate) struct CreateArguments {
     /// Number of replicas of each partition
     #[arg(short, long, value_name = "N")]
     replication_factor: Option<u16>,
-    /// A config of the topic; can be repeated
+    /// Set a topic config; can be repeated
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value, add = ArgValueCompleter::new(config_keys::complete_topic_setting))]
     config: Vec<(String, String)>,
     /// Succeed if the topic already exists with these settings
@@ -57,15 +57,15 @@ pub(crate) struct DeleteArguments {
     /// The topics' names
     #[arg(value_name = "TOPIC", required = true, value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
     pub(super) topics: Vec<String>,
-    /// Make the change
+    /// Delete the topics instead of only showing what would be deleted
     #[arg(long)]
     yes: bool,
 }
 
-/// Added to the error if one of several topics does not exist.
+/// The text added to the error of `topic delete` if one of several named topics does not exist.
 const NOTHING_DELETED: &str = "nothing was deleted";
 
-/// Configs of one topic, to be set.
+/// The arguments of `topic config set`.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  tidegate topic config set orders retention.ms=86400000 --yes\n  tidegate topic config set orders compression.type=zstd segment.ms=3600000"
@@ -76,12 +76,12 @@ pub(crate) struct ConfigSetArguments {
     /// The new values (see `tidegate config options`)
     #[arg(value_name = "KEY=VALUE", required = true, value_parser = key_value, add = ArgValueCompleter::new(config_keys::complete_topic_setting))]
     configs: Vec<(String, String)>,
-    /// Change the configs even if records can be deleted
+    /// Apply the change even if it can delete records
     #[arg(long)]
     yes: bool,
 }
 
-/// Configs of one topic, to be put back.
+/// The arguments of `topic config unset`.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  tidegate topic config unset orders compression.type\n  tidegate topic config unset orders retention.ms --yes"
@@ -92,7 +92,7 @@ pub(crate) struct ConfigUnsetArguments {
     /// The configs to reset
     #[arg(value_name = "KEY", required = true, add = ArgValueCompleter::new(config_keys::complete_topic_key))]
     keys: Vec<String>,
-    /// Change the configs even if records can be deleted
+    /// Apply the change even if it can delete records
     #[arg(long)]
     yes: bool,
 }
@@ -169,7 +169,7 @@ pub(super) async fn create(client: &Client, arguments: &CreateArguments, output:
     Ok(())
 }
 
-/// Suggests the nearest accepted word for a refused value.
+/// Suggests the most similar valid value for a rejected config value.
 fn with_nearest(error: Error, set: &BTreeMap<String, String>) -> Failure {
     let near = set.iter().find_map(|(key, value)| config_keys::nearest_value(key, value));
     match near.filter(|_| error.problem().is_some_and(|problem| problem.code == "validation-failed")) {
@@ -178,7 +178,7 @@ fn with_nearest(error: Error, set: &BTreeMap<String, String>) -> Failure {
     }
 }
 
-/// Writes a note for each key that has no effect in this version, or only a part of it.
+/// Prints a note for each config that this Tidegate release ignores or implements only partly.
 pub(super) fn caution<'k>(keys: impl Iterator<Item = &'k str>, output: &Output) {
     let cautions: BTreeSet<String> = keys.filter_map(topic_config::caution).collect();
     for caution in cautions {
@@ -232,14 +232,14 @@ async fn apply(client: &Client, plan: Plan, change: &TopicChange, yes: bool, out
             "nothing was changed, because records can be lost; confirm with --yes".to_owned(),
         ));
     }
-    // The request is sent even without a difference, because the server validates keys and values.
+    // Send the request even if nothing changes, because the server validates keys and values.
     let set = change.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     client.alter_topic(&plan.topic, change).await.map_err(|error| with_nearest(error, &set))?;
     let plan = if plan.is_empty() { plan } else { plan.done() };
     show(&[plan], output)
 }
 
-/// Returns the cluster's defaults by the topics' keys. They are only needed if a config is reset.
+/// Returns the cluster's defaults, keyed by topic config name. They are needed only when a config is reset.
 pub(super) async fn defaults(
     client: &Client,
     wanted: &BTreeMap<String, Option<String>>,

@@ -1,4 +1,4 @@
-//! `topic health`: lists the partitions that have a problem.
+//! Implements `topic health`, which lists the partitions that have a problem.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::syntax::topic_name;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  tidegate topic health\n  tidegate topic health orders payments && deploy")]
 pub(crate) struct HealthArguments {
-    /// Only these [default: all]
+    /// The topics to check [default: all]
     #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
     topics: Vec<String>,
 }
@@ -22,7 +22,7 @@ pub(crate) struct HealthArguments {
 /// A problem of a partition, or of a whole node.
 #[derive(Debug, Serialize)]
 struct TopicProblem {
-    /// Absent for a problem of the node.
+    /// The affected topic; `None` if the problem affects the whole node.
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
     #[serde(flatten)]
@@ -39,7 +39,8 @@ impl TopicProblem {
     }
 }
 
-/// Returns the problems of a topic's partitions: the node's own faults, or what leader and replicas show.
+/// Returns the problems of a topic's partitions, from the faults that the node reports or from the state of the leader
+/// and replicas.
 fn partition_problems(topic: &TopicDescription) -> Vec<TopicProblem> {
     let new = |partition: &PartitionDescription, problem: &str, detail: String| TopicProblem {
         topic: Some(topic.name.clone()),
@@ -78,15 +79,15 @@ fn visible_problem(topic: &TopicDescription, partition: &PartitionDescription) -
     let in_sync = partition.in_sync_replicas.len();
     let wanted = topic.config.get("min.insync.replicas").and_then(|entry| entry.value.parse().ok()).unwrap_or(1);
     if partition.leader.is_none() {
-        Some(("offline", "no leader: it cannot be read or written".to_owned()))
+        Some(("offline", "no leader: the partition cannot be read or written".to_owned()))
     } else if partition.state == "read-only" {
-        Some(("partition-read-only", "a write or sync has failed: it accepts no records".to_owned()))
+        Some(("partition-read-only", "a write or sync has failed: the partition accepts no records".to_owned()))
     } else if partition.earliest_offset.is_none() {
-        Some(("not-open", "its leader could not open it: see the node's log".to_owned()))
+        Some(("not-open", "the leader could not open the partition: see the node's log".to_owned()))
     } else if in_sync < wanted {
         Some((
             "below-minimum",
-            format!("{in_sync} of {wanted} in-sync replicas that acks=all needs: such writes are refused"),
+            format!("{in_sync} of {wanted} required replicas are in sync: writes with acks=all are rejected"),
         ))
     } else if in_sync < partition.replicas.len() {
         Some(("under-replicated", format!("{in_sync} of {} replicas are in sync", partition.replicas.len())))

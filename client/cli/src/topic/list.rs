@@ -1,4 +1,4 @@
-//! The commands that only read: `list`, `describe`, `offsets`, `config get`.
+//! Implements the read-only `topic` commands: `list`, `describe`, `offsets` and `config get`.
 
 use clap_complete::ArgValueCompleter;
 use futures_util::stream::{StreamExt, TryStreamExt, iter};
@@ -17,13 +17,14 @@ use super::plan;
 use crate::syntax::config_keys;
 use crate::syntax::topic_name::{self, TopicName};
 
-/// Concurrent calls, if a command needs one for each topic or partition.
+/// The maximum number of concurrent requests, for commands that send a request per topic or partition.
 const CONCURRENT_CALLS: usize = 16;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  tidegate topic list\n  tidegate topic list 'orders-*' -o wide")]
 pub(crate) struct ListArguments {
-    /// Only topics that match, where `*` stands for any characters and `?` for one. `__*` lists internal topics
+    /// List only topics that match this pattern; `*` matches any text and `?` matches one character. Use `__*` to list
+    /// internal topics
     #[arg(add = ArgValueCompleter::new(topic_name::complete))]
     pattern: Option<String>,
 }
@@ -51,12 +52,12 @@ pub(crate) struct DescribeArguments {
 pub(crate) struct OffsetsArguments {
     #[command(flatten)]
     name: TopicName,
-    /// Only this partition; can be repeated
+    /// Limit the command to this partition; can be repeated
     #[arg(short, long, value_name = "N")]
     partition: Vec<u32>,
-    /// Also show the offset at this place: earliest, latest, max_timestamp, or a time (@2026-11-21T07:00,
+    /// Also show the offset at this position: earliest, latest, max_timestamp, or a time (@2026-11-21T07:00,
     /// @MILLISECONDS, 1h)
-    #[arg(long, value_name = "PLACE", value_parser = at)]
+    #[arg(long, value_name = "POSITION", value_parser = at)]
     at: Option<OffsetQuery>,
 }
 
@@ -67,7 +68,7 @@ pub(crate) struct OffsetsArguments {
 pub(crate) struct ConfigGetArguments {
     #[command(flatten)]
     name: TopicName,
-    /// Only these [default: all]
+    /// The configs to show [default: all]
     #[arg(value_name = "KEY", add = ArgValueCompleter::new(config_keys::complete_topic_key))]
     keys: Vec<String>,
 }
@@ -92,7 +93,8 @@ fn at(text: &str) -> Result<OffsetQuery, String> {
     }
 }
 
-/// Returns the topics whose names match, by name. Internal topics match only patterns that begin with `__`.
+/// Returns the topics that match the glob `pattern`, sorted by name. Internal topics match only patterns that begin
+/// with `__`.
 async fn matching(client: &Client, pattern: Option<&str>) -> Result<Vec<TopicSummary>, Failure> {
     let text = pattern.unwrap_or("*");
     let pattern = glob::Pattern::new(text)
@@ -157,7 +159,7 @@ fn list_text(style: OutputStyle, topics: &[TopicSummary], descriptions: &[TopicD
     styled_table(style, if style.wide { &head } else { &head[..3] }, topics.iter().map(row))
 }
 
-/// A count with its noun, which gets an `s` except for 1.
+/// Formats a count with a singular or plural noun, such as `1 topic` or `2 topics`.
 pub(super) fn count(n: usize, word: &str) -> String {
     format!("{n} {word}{}", if n == 1 { "" } else { "s" })
 }

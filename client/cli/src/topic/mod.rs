@@ -1,7 +1,7 @@
-//! `topic …`: creates, shows, changes and deletes topics.
+//! Defines the `topic` commands, which create, describe, change and delete topics.
 //!
-//! A change that can delete records needs `--yes`; otherwise its plan is shown. `topic plan` shows the plan of any
-//! change.
+//! A change that can delete records requires `--yes`; without it, the command only shows its plan. `topic plan`
+//! previews any change.
 
 mod change;
 mod health;
@@ -53,16 +53,16 @@ pub(crate) enum TopicCommand {
 pub(crate) enum ConfigCommand {
     /// Show configs and the source of each value
     Get(list::ConfigGetArguments),
-    /// Set configs; needs --yes if records can be deleted
+    /// Set configs; requires --yes if the change can delete records
     Set(change::ConfigSetArguments),
-    /// Reset configs to their defaults; needs --yes if records can be deleted
+    /// Reset configs to their defaults; requires --yes if the change can delete records
     Unset(change::ConfigUnsetArguments),
 }
 
 /// The subcommands of `topic partitions`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum PartitionsCommand {
-    /// Add partitions; they cannot be removed again
+    /// Add partitions to a topic. Partitions cannot be removed later
     Add(change::PartitionsAddArguments),
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn run(command: &TopicCommand, invocation: &Invocation) -> Result<(),
     }))
 }
 
-/// Whether the command changes nothing. It then has a shorter time limit.
+/// Whether the command only reads metadata, in which case its default request timeout is 10 s instead of 130 s.
 const fn is_read_only(command: &TopicCommand) -> bool {
     match command {
         TopicCommand::List(_)

@@ -1,5 +1,5 @@
-//! Plans of changes: each difference with the old and the new value, and the records that it can delete. Sends no
-//! requests.
+//! Computes the plan for a change: the old and new value of each setting, and which records the change can delete. This
+//! module sends no requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,20 +14,20 @@ use tidegate_types::{amount, cluster_config, topic_config};
 /// The effect of a change on one topic or on the cluster.
 #[derive(Debug, Serialize)]
 pub(crate) struct Plan {
-    /// The topic; empty for the cluster.
+    /// The name of the topic to change; empty if the plan changes cluster configs.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) topic: String,
-    /// `create`, `change`, `delete`, or `none` without a difference.
+    /// What the plan does: `create`, `change`, `delete`, or `none` if nothing would change.
     pub(super) action: &'static str,
     pub(super) changes: Vec<Change>,
     /// Whether the change was made.
     pub(super) applied: bool,
 }
 
-/// One difference.
+/// A planned change to one setting, with its old and new value.
 #[derive(Debug, Serialize, PartialEq)]
 pub(super) struct Change {
-    /// A JSON pointer into the topic: `/partitions`, `/config/retention.ms`.
+    /// The setting that changes, as a JSON pointer such as `/partitions` or `/config/retention.ms`.
     pointer: String,
     /// The old value, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,7 +41,7 @@ pub(super) struct Change {
     /// The source of a config's new value.
     #[serde(skip_serializing_if = "Option::is_none")]
     after_source: Option<String>,
-    /// What the change can delete.
+    /// A description of the records that the change can delete; `None` if it deletes nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     destroys: Option<String>,
 }
@@ -139,7 +139,8 @@ pub(super) fn create(name: &str, wanted: &NewTopic, live: Option<&TopicDescripti
     Plan::of(name, if live.is_some() { "change" } else { "create" }, changes)
 }
 
-/// The plan of a change of configs. `None` resets a config. `defaults` are the values that the cluster has set.
+/// Plans a change to a topic's configs. A value of `None` resets that config. `defaults` are the cluster-wide values
+/// that the topic inherits.
 pub(super) fn config(
     live: &TopicDescription,
     defaults: &BTreeMap<String, String>,
@@ -148,7 +149,8 @@ pub(super) fn config(
     config_where(topic_config::acts, live, defaults, wanted)
 }
 
-/// As [`config`]. `acts` says which keys have an effect.
+/// Plans a change to a topic's configs like [`config`]. The predicate `acts` says whether this Tidegate release
+/// implements a config key. Changing a key that the release ignores is never reported as deleting records.
 fn config_where(
     acts: impl Fn(&str) -> bool,
     live: &TopicDescription,
@@ -181,7 +183,7 @@ fn config_where(
     Plan::of(&live.name, "change", changes)
 }
 
-/// The plan of a change of the cluster's configs. It affects topics without values of their own.
+/// Plans a change to the cluster's configs, which affects every topic that does not override them.
 pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<String, Option<String>>) -> Plan {
     let given = wanted.iter().filter_map(|(name, value)| cluster_config::resolve(name, value.as_deref()?).ok());
     let set = cluster_config::settle(given);
@@ -209,14 +211,14 @@ pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<St
     Plan::of("", "change", changes)
 }
 
-/// The plan of a new number of partitions.
+/// Plans changing a topic's partition count to `total`.
 pub(super) fn partitions(live: &TopicDescription, total: u32) -> Plan {
     let count = live.partitions.len();
     let change = (count != total as usize).then(|| Change::new("/partitions", Some(count.into()), Some(total.into())));
     Plan::of(&live.name, "change", change.into_iter().collect())
 }
 
-/// The plan of a deletion.
+/// Plans the deletion of a topic.
 pub(super) fn delete(live: &TopicDescription) -> Plan {
     let count = records(live);
     let mut change = Change::new("/partitions", Some(live.partitions.len().into()), None);
@@ -230,12 +232,13 @@ pub(super) fn delete(live: &TopicDescription) -> Plan {
     Plan::of(&live.name, "delete", vec![change])
 }
 
-/// The number of a topic's records, as far as its leaders are known.
+/// An upper bound on the number of records in the partitions whose offsets are known: the sum of each high watermark
+/// minus the log start offset.
 pub(super) fn records(topic: &TopicDescription) -> u64 {
     topic.partitions.iter().filter_map(|p| Some(p.latest_offset?.saturating_sub(p.earliest_offset?))).sum()
 }
 
-/// Whether [`records`] leaves a partition out.
+/// Whether the end offset of any partition is unknown, in which case the count from [`records`] is incomplete.
 pub(super) fn has_unknown_end(topic: &TopicDescription) -> bool {
     topic.partitions.iter().any(|partition| partition.latest_offset.is_none())
 }
@@ -251,7 +254,8 @@ fn default_of(topic: &TopicDescription, key: &str) -> Option<String> {
     unset.or_else(|| topic_config::definition(key).map(|definition| definition.default.to_owned()))
 }
 
-/// Describes the records that a change of `key` can delete.
+/// Describes the records that changing the config `key` can delete, by lowering a retention limit or adding a cleanup
+/// policy. Returns `None` for any other change.
 fn loss(acts: &impl Fn(&str) -> bool, key: &str, before: &str, after: &str) -> Option<String> {
     // -1 means no limit.
     let bound = |text: &str| text.trim().parse().ok().map(|n: i64| if n < 0 { i64::MAX } else { n });
@@ -281,7 +285,7 @@ fn loss(acts: &impl Fn(&str) -> bool, key: &str, before: &str, after: &str) -> O
 mod tests {
     use super::*;
 
-    /// A cluster without own values.
+    /// A cluster that overrides no defaults.
     const NONE: BTreeMap<String, String> = BTreeMap::new();
 
     fn topic(configs: &[(&str, &str)]) -> TopicDescription {
@@ -391,7 +395,7 @@ mod tests {
         assert!(cluster(&live("-1", "cluster"), &set(&[("log.retention.minutes", None)])).destroys());
     }
 
-    /// A plan lists the differences only. Setting a default explicitly is one.
+    /// A plan lists only differences. Explicitly setting a config to its default counts as a difference.
     #[test]
     fn differences_only() {
         let live = topic(&[("segment.ms", "5")]);

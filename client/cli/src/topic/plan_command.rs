@@ -1,4 +1,4 @@
-//! `topic plan …`: shows the plan of a change without making it.
+//! Implements the `topic plan` commands, which preview a change without making it.
 
 use std::collections::BTreeMap;
 
@@ -117,7 +117,8 @@ async fn config(
     Ok(plan::config(&live, &defaults(client, wanted).await?, wanted))
 }
 
-/// Refuses settings that no server accepts. `nodes` is the number of nodes, for a new topic.
+/// Rejects topic settings that the server would reject. `nodes` is the cluster's node count, which limits a new topic's
+/// replication factor.
 fn check_settings(wanted: &NewTopic, live: Option<&TopicDescription>, nodes: Option<usize>) -> Result<(), Failure> {
     if let Some(partitions) = wanted.partitions {
         check_partitions(partitions)?;
@@ -132,17 +133,18 @@ fn check_settings(wanted: &NewTopic, live: Option<&TopicDescription>, nodes: Opt
         }
     }
     match (wanted.replication_factor, live, nodes) {
-        (Some(0), _, _) => Err(Failure::Local("a partition has at least 1 replica, not 0".to_owned())),
+        (Some(0), _, _) => Err(Failure::Local("the replication factor must be at least 1".to_owned())),
         (Some(replicas), Some(live), _) if replicas != live.replication_factor => {
             let now = live.replication_factor;
             Err(Failure::Local(format!(
-                "topic {} has {now} of each partition's replicas; their number cannot be changed",
+                "topic {} has replication factor {now}, which this command cannot change",
                 live.name
             )))
         }
-        (Some(replicas), None, Some(nodes)) if usize::from(replicas) > nodes => {
-            Err(Failure::Local(format!("{replicas} replicas need as many nodes, and there {}", are(nodes))))
-        }
+        (Some(replicas), None, Some(nodes)) if usize::from(replicas) > nodes => Err(Failure::Local(format!(
+            "cannot create the topic: {replicas} replicas need as many nodes, and there {}",
+            are(nodes)
+        ))),
         _ => Ok(()),
     }
 }
@@ -156,10 +158,11 @@ fn check_partitions(count: u32) -> Result<(), Failure> {
     if (1..=most).contains(&count) {
         return Ok(());
     }
-    Err(Failure::Local(format!("a topic has 1 to {most} partitions, not {count}")))
+    Err(Failure::Local(format!("a topic must have 1 to {most} partitions, not {count}")))
 }
 
-/// Checks configs without a request: keys against the live topic's, values against the known definitions.
+/// Validates configs locally: each key against the existing topic's config keys, and each value against the config's
+/// definition.
 fn check_configs(live: Option<&TopicDescription>, wanted: &BTreeMap<String, Option<String>>) -> Result<(), Failure> {
     for (key, value) in wanted {
         let known: Vec<&str> = match live {
@@ -197,7 +200,7 @@ mod tests {
         NewTopic { partitions, replication_factor, ..NewTopic::default() }
     }
 
-    /// Settings that the command would be refused for have no plan.
+    /// Planning fails for settings that the server would reject.
     #[test]
     fn impossible_settings() {
         for (wanted, live, is_possible) in [

@@ -1,4 +1,4 @@
-//! `topic trim`: deletes records before an offset or a time. Without `--yes` it shows a plan.
+//! Implements `topic trim`, which deletes records before an offset or a time. Without `--yes` it only shows a plan.
 
 use std::str::FromStr;
 
@@ -22,10 +22,10 @@ pub(crate) struct TrimArguments {
     /// The first record to keep, as an offset or a time (@2026-11-21T07:00, @MILLISECONDS, @1h for an hour ago)
     #[arg(long, value_name = "OFFSET|@TIME")]
     before: Before,
-    /// Only this partition; can be repeated
+    /// Limit the command to this partition; can be repeated
     #[arg(short, long, value_name = "N")]
     partition: Vec<u32>,
-    /// Make the change
+    /// Delete the records instead of only showing what would be deleted
     #[arg(long)]
     yes: bool,
 }
@@ -51,15 +51,15 @@ impl FromStr for Before {
     }
 }
 
-/// The effect on one partition.
+/// The records that `topic trim` deletes, or would delete, from one partition.
 #[derive(Debug, Serialize)]
 struct Trimmed {
     partition: u32,
-    /// The earliest offset before.
+    /// The partition's log start offset before the records are deleted.
     earliest_offset: u64,
-    /// The earliest offset afterwards.
+    /// The partition's new log start offset. The records before it are deleted.
     before_offset: u64,
-    /// The largest number of deleted records.
+    /// An upper bound on the number of deleted records.
     records: u64,
     applied: bool,
 }
@@ -117,11 +117,11 @@ async fn plan(client: &Client, topic: &TopicDescription, arguments: &TrimArgumen
             Before::Offset(offset) if offset > offsets.latest_offset => {
                 let latest = offsets.latest_offset;
                 return Err(Failure::Local(format!(
-                    "partition {partition} ends at offset {latest}, so {offset} cannot be the first record to keep"
+                    "cannot trim: partition {partition} ends at offset {latest}, so --before {offset} is beyond its end"
                 )));
             }
             Before::Offset(offset) => offset,
-            // All records are older.
+            // If no offset was found, all records are older than the given time.
             Before::Time(_) => offsets.offset.unwrap_or(offsets.last_stable_offset),
         };
         let before_offset = before.max(offsets.earliest_offset);

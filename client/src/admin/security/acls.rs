@@ -1,4 +1,4 @@
-//! ACLs: which principal may do what.
+//! Requests that list, change and check ACLs, the rules that allow or deny a principal's operations.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -8,50 +8,46 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, PAGE_ITEMS};
 
-/// Names of topics or groups.
+/// Selects topics or groups by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NamePattern {
-    /// One name.
+    /// Exactly this name.
     Name(String),
-    /// All names with this start.
+    /// All names with this prefix.
     Prefix(String),
 }
 
-/// One rule.
+/// A rule that allows or denies one operation on a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acl {
-    /// The principal that it applies to.
+    /// The principal to which the rule applies.
     pub principal: String,
-    /// Its effect.
+    /// Whether the rule allows or denies the operation.
     pub permission: Permission,
-    /// The operation.
     pub operation: Operation,
-    /// The kind of resource.
     pub resource_type: ResourceType,
-    /// How `name` is compared.
+    /// Whether `name` is a literal resource name or a prefix.
     pub pattern_type: PatternType,
-    /// The resource's name or its start. It can be empty for the cluster.
+    /// The resource's name or name prefix. May be empty if the resource is the cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The client's IP address, or `*` for all.
+    /// The client IP address to which the ACL applies, or `*` for all addresses.
     pub host: String,
 }
 
-/// The ACLs of a template for a principal.
+/// Applies a template, which is a predefined set of ACLs, to a principal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Grant {
-    /// The template.
     pub template: AclTemplate,
-    /// The principal.
     pub principal: String,
-    /// The topics. Every template but [`AclTemplate::Operator`] needs them.
+    /// The topics that the ACLs apply to. Required for every template except [`AclTemplate::Operator`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<NamePattern>,
-    /// The groups, for [`AclTemplate::Consumer`].
+    /// The consumer groups that the ACLs apply to. Used with [`AclTemplate::Consumer`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<NamePattern>,
-    /// The client's IP address; `None` for all.
+    /// The client IP address to which the ACLs apply; `None` for all addresses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
 }
@@ -65,64 +61,60 @@ pub struct AclChange {
     /// ACLs to remove.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remove: Vec<Acl>,
-    /// Templates whose ACLs are added.
+    /// Predefined sets of ACLs (templates) to add.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grant: Vec<Grant>,
-    /// Templates whose ACLs are removed.
+    /// Predefined sets of ACLs (templates) to remove.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub revoke: Vec<Grant>,
 }
 
-/// What a change has done.
+/// The result of an ACL change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclChanged {
-    /// The ACLs that did not exist before.
+    /// The ACLs that were added. ACLs that already existed are not listed.
     pub added: Vec<Acl>,
-    /// The ACLs that existed before.
+    /// The ACLs that were removed. ACLs that did not exist are not listed.
     pub removed: Vec<Acl>,
 }
 
-/// Selects ACLs. `None` matches all.
+/// Selects ACLs. A field that is `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFilter {
-    /// The ACL's principal.
     pub principal: Option<String>,
-    /// The kind of its resource.
     pub resource_type: Option<ResourceType>,
-    /// Its name.
+    /// The resource name in the ACL.
     pub name: Option<String>,
 }
 
-/// Asks whether a principal may do something.
+/// A request to check whether a principal may perform an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AclCheck {
-    /// The principal.
     pub principal: String,
-    /// Its groups, as `Group:NAME`.
+    /// The user groups (not consumer groups) that the principal belongs to, as `Group:NAME`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
     /// The client's IP address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// The operation.
     pub operation: Operation,
-    /// The kind of resource.
     pub resource_type: ResourceType,
     /// The resource's name; `None` for the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
-/// The answer to an [`AclCheck`].
+/// The result of an [`AclCheck`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclDecision {
-    /// Whether the principal may do it.
+    /// Whether the principal may perform the operation.
     pub allowed: bool,
-    /// `super_user`, `allowed`, `denied`, `no_acl` or `internal_topic`.
+    /// Why the operation is allowed or denied: `super_user` (the principal bypasses ACLs), `allowed` or `denied` (by a
+    /// matching ACL), `no_acl` (no ACL matches) or `internal_topic` (the resource is an internal topic).
     pub reason: String,
-    /// The reason as a sentence.
+    /// A human-readable explanation of why the operation is allowed or denied.
     pub detail: String,
-    /// The ACLs that have decided.
+    /// The ACLs that determined the result.
     #[serde(default)]
     pub acls: Vec<Acl>,
 }
@@ -131,7 +123,7 @@ impl Client {
     /// Returns the ACLs that match `filter`.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, Error> {
         self.pages(|| {
             let call = Call::new(Method::GET, ["security", "acls"]).query("limit", &PAGE_ITEMS);
@@ -142,10 +134,10 @@ impl Client {
         .await
     }
 
-    /// Changes ACLs: all of them or none. The call can be repeated.
+    /// Adds and removes ACLs atomically. Safe to retry.
     ///
     /// # Errors
-    /// A problem `validation-failed`; else as any call.
+    /// Fails with `validation-failed`. The common request errors also apply.
     pub async fn alter_acls(&self, change: &AclChange) -> Result<AclChanged, Error> {
         self.send(&Call::new(Method::PATCH, ["security", "acls"]).json(change)?).await?.json()
     }
@@ -153,7 +145,7 @@ impl Client {
     /// Returns whether a principal may do something, and why.
     ///
     /// # Errors
-    /// A problem `validation-failed`; else as any call.
+    /// Fails with `validation-failed`. The common request errors also apply.
     pub async fn check_acl(&self, question: &AclCheck) -> Result<AclDecision, Error> {
         self.send(&Call::new(Method::POST, ["security", "acls", "check"]).json(question)?).await?.json()
     }

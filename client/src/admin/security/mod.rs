@@ -1,8 +1,8 @@
-//! Calls about callers and their rights. Times are milliseconds since 1970. A principal is `User:NAME`, `Group:NAME` or
-//! `User:*`.
+//! Requests that manage users, tokens, ACLs and quotas. Times are milliseconds since 1970. A principal is `User:NAME`,
+//! `Group:NAME` or `User:*`.
 //!
-//! Every call can fail with a problem `unauthenticated` or `forbidden`. Reading users, ACLs and quotas needs `describe`
-//! on the cluster. Changing them needs `alter` on the cluster and a credential without a scope.
+//! Every request can fail with `unauthenticated` or `forbidden`. Reading users, ACLs and quotas requires `describe` on
+//! the cluster. Changing them requires `alter` on the cluster and a credential that is not restricted by a scope.
 
 mod acls;
 mod quotas;

@@ -1,4 +1,4 @@
-//! The caller, and its tokens, API keys, tickets and sessions.
+//! Requests that identify the caller and manage tokens, API keys, tickets and browser sessions.
 
 use std::collections::BTreeMap;
 
@@ -13,65 +13,62 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, PAGE_ITEMS};
 
-/// The caller, as a node sees it.
+/// The identity under which a node has authenticated the client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     /// The principal; `User:ANONYMOUS` on a node that needs no credentials.
     pub principal: String,
-    /// The caller's groups, as `Group:NAME`.
+    /// The user groups (not consumer groups) that the caller belongs to, as `Group:NAME`.
     #[serde(default)]
     pub groups: Vec<String>,
-    /// `none`, `token`, `password`, `jwt` or `certificate`.
+    /// How the caller authenticated: `none`, `token`, `password`, `jwt` or `certificate`.
     pub method: String,
-    /// Whether the caller needs no ACLs.
+    /// Whether the caller is a super user, who bypasses ACL checks.
     pub super_user: bool,
     /// The id of the caller's token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_id: Option<String>,
-    /// When the credential ends.
+    /// When the credential expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<i64>,
-    /// The limits of the caller's token.
+    /// The restrictions on the caller's token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
 }
 
-/// The most that a token may do. Its principal needs the ACLs, too.
+/// Restricts what a token may do. An operation must be allowed by both the scope and the principal's ACLs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Scope {
-    /// The operations. Each implies `describe`.
+    /// The operations that the token may perform. Allowing any operation also allows `describe`.
     pub actions: Vec<Operation>,
-    /// The topics.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<NamePattern>,
-    /// The consumer groups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<NamePattern>,
-    /// The transactional ids.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub transactional_ids: Vec<NamePattern>,
-    /// Whether the operations apply to the cluster.
+    /// Whether the token may also perform its `actions` on the cluster resource.
     pub cluster: bool,
-    /// What each record that it writes must have.
+    /// Requirements for every record written with the token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub writes: Option<WriteRule>,
-    /// It reads only records for which this CEL expression is true.
+    /// The token can read only records for which this CEL expression is true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
 }
 
-/// What each record that a token writes must have.
+/// Requirements on the key and headers of every record written with a token.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WriteRule {
-    /// The key. A record without a key gets it.
+    /// The key that every record written with the token must have. The node adds it to records that have no key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// In place of `key`: the text with which each key begins.
+    /// The required key prefix of every record written with the token. An alternative to `key`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_prefix: Option<String>,
-    /// The node adds these headers, and refuses records that have them.
+    /// The node adds these headers to every record, and rejects records that already have them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
 }
@@ -79,20 +76,20 @@ pub struct WriteRule {
 /// The settings of a new token or API key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct NewToken {
-    /// A name for people.
+    /// A human-readable label.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The lifetime. A token has 10 minutes by default, at most 30 days, and ends with the caller's credential. By
-    /// default a key has no end.
+    /// The lifetime. A token lasts 10 minutes by default and at most 30 days, and never outlives the caller's
+    /// credential. An API key does not expire by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
-    /// The scope. A token has the caller's by default.
+    /// Restricts what the new credential may do. By default, a token inherits the caller's scope.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
-    /// Limits for its requests.
+    /// Rate limits for requests made with this credential.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
-    /// Whether it may create tokens. By default it may if it has no scope.
+    /// Whether this credential may create tokens. By default, only a credential without a scope may.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub can_mint: Option<bool>,
 }
@@ -100,53 +97,49 @@ pub struct NewToken {
 /// A token or API key, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenInfo {
-    /// The id: 16 hexadecimal digits. It is no secret.
+    /// The id: 16 hexadecimal digits. It is not secret.
     pub id: String,
-    /// `key`, `token`, or `ticket` for a reusable ticket.
+    /// The kind of credential: `key` (an API key), `token`, or `ticket` (a reusable credential for one URL path).
     pub kind: String,
-    /// The principal that it acts as.
+    /// The principal that the credential authenticates as.
     pub principal: String,
-    /// A name for people.
+    /// A human-readable label.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The id of the token that has created it.
+    /// The id of the token that created this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_id: Option<String>,
-    /// When it was created.
     pub created_at: i64,
-    /// When it ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<i64>,
-    /// Its scope.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
-    /// Limits for its requests.
+    /// Rate limits for requests made with this credential.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
-    /// Whether it may create tokens.
+    /// Whether this credential may create tokens.
     pub can_mint: bool,
 }
 
 /// A new token or API key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedToken {
-    /// Its description.
     #[serde(flatten)]
     pub info: TokenInfo,
-    /// The secret, `tg_…`. No later call returns it.
+    /// The secret, `tg_…`. It cannot be retrieved later.
     pub token: Secret,
 }
 
-/// A credential for `GET` requests to one path, as the query parameter `ticket`.
+/// A credential that is sent in the URL, as the query parameter `ticket`. It is valid only for `GET` requests to one
+/// path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
-    /// The parameter's value.
+    /// The secret to send in the query parameter `ticket`.
     pub ticket: Secret,
-    /// When it ends.
     pub expires_at: i64,
 }
 
-/// A token in a cookie.
+/// A browser session: a token that is stored in a cookie.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrowserSession {
     /// The token's description.
@@ -155,20 +148,21 @@ pub struct BrowserSession {
     pub set_cookie: Secret,
 }
 
-/// What has stopped together with a credential.
+/// The queues that stalled and the transactions that were aborted because a credential was revoked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
-    /// The queues whose pushes and dead letters wait until a caller sets them up again.
+    /// The queues that stopped pushing and dead-lettering because they used the revoked credential. To resume a queue,
+    /// set its `push` or `dead_letter_topic` again.
     pub stalled_queues: Vec<String>,
-    /// The transactions that were open; `None` if a coordinator has not answered in time.
+    /// The open transactions that were aborted; `None` if a coordinator did not respond in time.
     pub aborted_transactions: Option<Vec<String>>,
 }
 
 impl Client {
-    /// Returns the caller.
+    /// Returns the identity under which the server has authenticated this client.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn whoami(&self) -> Result<Caller, Error> {
         self.send(&Call::new(Method::GET, ["security", "whoami"])).await?.json()
     }
@@ -176,8 +170,8 @@ impl Client {
     /// Creates a token of the caller's principal.
     ///
     /// # Errors
-    /// A problem `forbidden` if the token could do more than the caller, or if the caller may not create tokens; else
-    /// as any call.
+    /// Fails with `forbidden` if the token could do more than the caller, or if the caller may not create tokens. The
+    /// common request errors also apply.
     pub async fn create_token(&self, token: &NewToken) -> Result<CreatedToken, Error> {
         self.send(&Call::new(Method::POST, ["security", "tokens"]).json(token)?).await?.json()
     }
@@ -185,16 +179,16 @@ impl Client {
     /// Creates an API key of a user.
     ///
     /// # Errors
-    /// A problem `user-not-found`; else as any call.
+    /// Fails with `user-not-found`. The common request errors also apply.
     pub async fn create_key(&self, user: &str, key: &NewToken) -> Result<CreatedToken, Error> {
         self.send(&Call::new(Method::POST, ["security", "users", user, "keys"]).json(key)?).await?.json()
     }
 
-    /// Returns the caller's tokens and keys; an administrator gets those of all principals. `principal` selects those
-    /// of one.
+    /// Lists the caller's tokens and API keys, or everyone's if the caller is an administrator. `principal` restricts
+    /// the list to one principal.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_tokens(&self, principal: Option<&str>) -> Result<Vec<TokenInfo>, Error> {
         self.pages(|| {
             Call::new(Method::GET, ["security", "tokens"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)
@@ -205,47 +199,49 @@ impl Client {
     /// Revokes a token or key, and all tokens that it has created.
     ///
     /// # Errors
-    /// [`Error::Input`] if `id` is no id; a problem `token-not-found`; else as any call.
+    /// [`Error::Input`] if `id` is not a token id; `token-not-found`. The common request errors also apply.
     pub async fn revoke_token(&self, id: &str) -> Result<Revocation, Error> {
-        // A secret that is given by mistake must not get into a URL, which logs contain.
+        // If the caller passes the token's secret by mistake, keep it out of the URL, because URLs are logged.
         if id.len() != 16 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(Error::Input("a token's id has 16 hexadecimal digits; it is not the token itself".to_owned()));
+            return Err(Error::Input("pass the token's id (16 hexadecimal digits), not the token itself".to_owned()));
         }
         self.send(&Call::new(Method::DELETE, ["security", "tokens", id])).await?.json()
     }
 
-    /// Creates a ticket for a path such as `/v1/topics/orders/stream`. It is valid once, for 30 s.
+    /// Creates a ticket, a credential that is sent in the URL, for a path such as `/v1/topics/orders/stream`. The
+    /// ticket can be used once, within 30 s.
     ///
     /// # Errors
-    /// A problem `validation-failed`; else as any call.
+    /// Fails with `validation-failed`. The common request errors also apply.
     pub async fn create_ticket(&self, path: &str) -> Result<Ticket, Error> {
         self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path}))?).await?.json()
     }
 
     /// Creates a ticket for a path below `/v1/topics/` that is valid as long as the client's token. An `EventSource`
-    /// reconnects with it.
+    /// can reuse it when it reconnects.
     ///
     /// # Errors
-    /// A problem `validation-failed`, also if the client's credential never ends; else as any call.
+    /// Fails with `validation-failed`, for example if the client's credential has no expiry time. The common request
+    /// errors also apply.
     pub async fn create_reusable_ticket(&self, path: &str) -> Result<Ticket, Error> {
         self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path, "reusable": true}))?)
             .await?
             .json()
     }
 
-    /// Creates a session of the caller's principal, which lasts up to 12 hours.
+    /// Creates a browser session (a token in a cookie) for the caller. It lasts up to 12 hours.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn create_session(&self) -> Result<BrowserSession, Error> {
-        let answer = self.send(&Call::new(Method::POST, ["security", "session"])).await?;
-        Ok(BrowserSession { info: answer.json()?, set_cookie: answer.header::<String>("set-cookie")?.into() })
+        let response = self.send(&Call::new(Method::POST, ["security", "session"])).await?;
+        Ok(BrowserSession { info: response.json()?, set_cookie: response.header::<String>("set-cookie")?.into() })
     }
 
     /// Ends the session whose cookie is in the client's header `Cookie`.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn delete_session(&self) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, ["security", "session"])).await.map(|_| ())
     }

@@ -1,4 +1,4 @@
-//! What users hold of the pools that they share, and their producer names.
+//! Requests that report each user's usage of limited resources, and that list and unbind producer names.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -7,36 +7,35 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, PAGE_ITEMS};
 
-/// What one user holds of one pool.
+/// One user's usage of one limited resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// The user.
     pub principal: String,
-    /// The pool, such as `producer_names` or `filter_bytes`. Its name ends with its unit.
+    /// The limited resource, such as `producer_names` (counted in names) or `filter_bytes` (counted in bytes).
     pub resource: String,
-    /// What the user holds.
+    /// The amount that the user is using.
     pub used: u64,
-    /// What it may hold now. The limit falls when others take from the pool.
+    /// The user's current limit. It decreases as other users use more of the resource.
     pub limit: u64,
 }
 
-/// A name that [`Client::bind_producer`] has bound.
+/// A producer name to which [`Client::bind_producer`] has assigned a producer id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerName {
-    /// Its user; `User:ANONYMOUS` if it was bound without accounts.
+    /// The user who owns the producer name; `User:ANONYMOUS` if the name got its producer id while authentication was
+    /// disabled.
     pub principal: String,
-    /// The name.
     pub name: String,
-    /// Its current epoch.
+    /// The producer's current epoch.
     pub epoch: i64,
 }
 
 impl Client {
-    /// Returns what all users hold, or one: the 1,000 items that are nearest to their limit. Memory is that of the node
-    /// that answers.
+    /// Returns the resource usage of all users, or of `principal`: the 1,000 entries that are closest to their limits.
+    /// Memory usage covers only the node that responds.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_usage(&self, principal: Option<&str>) -> Result<Vec<Usage>, Error> {
         self.pages(|| {
             Call::new(Method::GET, ["security", "usage"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)
@@ -44,10 +43,10 @@ impl Client {
         .await
     }
 
-    /// Returns the bound producer names of all users, or of one.
+    /// Lists the producer names that have an assigned producer id, for all users or only for `principal`.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_producer_names(&self, principal: Option<&str>) -> Result<Vec<ProducerName>, Error> {
         self.pages(|| {
             Call::new(Method::GET, ["security", "producers"])
@@ -57,10 +56,11 @@ impl Client {
         .await
     }
 
-    /// Unbinds one producer name of a user or, with `None`, all of them. A name that is not bound is no error.
+    /// Removes the producer id that was assigned to one of a user's producer names or, with `None`, to each of them. A
+    /// name without an assigned id is ignored.
     ///
     /// # Errors
-    /// As any call.
+    /// Only the common request errors.
     pub async fn unbind_producer_names(&self, principal: &str, name: Option<&str>) -> Result<(), Error> {
         let call =
             Call::new(Method::DELETE, ["security", "producers"]).query("principal", principal).query_if("name", name);

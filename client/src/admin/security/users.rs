@@ -1,4 +1,4 @@
-//! Users that the cluster stores.
+//! Requests that manage the user accounts stored in the cluster.
 
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -9,12 +9,10 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, PAGE_ITEMS};
 
-/// A user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
-    /// The name.
     pub name: String,
-    /// `User:` and the name.
+    /// The name that identifies the user in ACLs and quotas: `User:NAME`.
     pub principal: String,
     /// The names of the user's groups, without `Group:`.
     #[serde(default)]
@@ -25,7 +23,7 @@ pub struct User {
     pub created_at: i64,
 }
 
-/// What [`Client::put_user`] sets. `None` keeps a value.
+/// The changes for [`Client::put_user`]. A field that is `None` is left unchanged.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct UserChange {
     /// The password, 8 to 1,024 bytes.
@@ -36,24 +34,24 @@ pub struct UserChange {
     pub groups: Option<Vec<String>>,
 }
 
-/// The wrong passwords from one address that a node still counts.
+/// The failed password logins from one address that a node still counts towards throttling.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedLogins {
     /// An IPv4 address, or an IPv6 network such as `2001:db8::/64`.
     pub address: String,
-    /// Their number.
+    /// The number of failed logins.
     pub failures: u32,
-    /// Whether the address is refused now for some name.
+    /// Whether logins from this address are currently rejected for at least one user name.
     pub throttled: bool,
-    /// The existing users that it has tried.
+    /// The existing user names that were tried from this address.
     pub users: Vec<String>,
 }
 
 impl Client {
-    /// Returns the 1,000 addresses with the most wrong passwords on the node that answers.
+    /// Returns the 1,000 addresses with the most wrong passwords on the node that responds.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_failed_logins(&self) -> Result<Vec<FailedLogins>, Error> {
         self.pages(|| Call::new(Method::GET, ["security", "failed-logins"]).query("limit", &PAGE_ITEMS)).await
     }
@@ -61,7 +59,7 @@ impl Client {
     /// Returns all users, by name.
     ///
     /// # Errors
-    /// Errors of any call.
+    /// Only the common request errors.
     pub async fn list_users(&self) -> Result<Vec<User>, Error> {
         self.pages(|| Call::new(Method::GET, ["security", "users"]).query("limit", &PAGE_ITEMS)).await
     }
@@ -69,24 +67,25 @@ impl Client {
     /// Returns a user.
     ///
     /// # Errors
-    /// A problem `user-not-found`; else as any call.
+    /// Fails with `user-not-found`. The common request errors also apply.
     pub async fn describe_user(&self, name: &str) -> Result<User, Error> {
         self.send(&Call::new(Method::GET, ["security", "users", name])).await?.json()
     }
 
-    /// Creates or changes a user. A name has 1 to 64 of `A-Za-z0-9._@-`. Returns the user, and whether it is new.
+    /// Creates or changes a user. A name consists of 1 to 64 characters from `A-Za-z0-9._@-`. Returns the user, and
+    /// whether it is new.
     ///
     /// # Errors
-    /// A problem `validation-failed`; else as any call.
+    /// Fails with `validation-failed`. The common request errors also apply.
     pub async fn put_user(&self, name: &str, change: &UserChange) -> Result<(User, bool), Error> {
-        let answer = self.send(&Call::new(Method::PUT, ["security", "users", name]).json(change)?).await?;
-        Ok((answer.json()?, answer.status == 201))
+        let response = self.send(&Call::new(Method::PUT, ["security", "users", name]).json(change)?).await?;
+        Ok((response.json()?, response.status == 201))
     }
 
     /// Deletes a user with its tokens, ACLs, quota and producer names.
     ///
     /// # Errors
-    /// A problem `user-not-found`; else as any call.
+    /// Fails with `user-not-found`. The common request errors also apply.
     pub async fn delete_user(&self, name: &str) -> Result<Revocation, Error> {
         self.send(&Call::new(Method::DELETE, ["security", "users", name])).await?.json()
     }

@@ -1,9 +1,10 @@
-//! Compares the results of deliveries with the logs.
+//! Checks that the results reported by the producer match the logs of the simulated partitions.
 
 use super::*;
 
 impl World<'_> {
-    /// No record expires before its `delivery_timeout`, except for the time that its batch was open.
+    /// Asserts that no record has expired too early. A record may lose only the part of `delivery_timeout` during which
+    /// its batch was collecting records.
     pub(super) fn check_expired(&mut self) {
         let failed = self.accumulator.metrics().failed_records;
         if std::mem::replace(&mut self.failed, failed) == failed {
@@ -21,7 +22,7 @@ impl World<'_> {
 
     pub(super) fn check(&mut self) {
         let mut acknowledged: Vec<Vec<u64>> = vec![Vec::new(); self.partitions.len()];
-        // Whether an uncertain batch can hold up those behind it.
+        // For each partition, whether a batch with an unknown outcome can delay later batches.
         let mut is_held_up = vec![false; self.partitions.len()];
         for (value, sent) in (0..).zip(&mut self.deliveries) {
             let partition = &self.partitions[sent.partition];
@@ -62,7 +63,7 @@ impl World<'_> {
         }
         for (offsets, partition) in acknowledged.iter().zip(&self.partitions) {
             assert!(offsets.is_sorted(), "acknowledged records are in another order");
-            // A late copy with an old producer id can be written behind the batches of the next id.
+            // A late copy with an old producer id can be written after the batches of the next id.
             assert!(self.is_an_id_used_up || partition.log.is_sorted(), "{:?}", partition.log);
         }
         let metrics = self.accumulator.metrics();

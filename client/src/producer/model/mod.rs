@@ -1,6 +1,6 @@
-//! Random histories of an idempotent producer: a network that loses, delays and repeats requests, and partitions that
-//! follow the protocol. Every acknowledged record is written once and in order, no record is written twice, and results
-//! are true.
+//! Randomized tests of the idempotent producer, against simulated partitions and a network that drops, delays and
+//! duplicates requests. They check that acknowledged records are written in order, that no record is written twice, and
+//! that the reported results are correct.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::future::Future;
@@ -29,7 +29,7 @@ mod network;
 mod partition;
 
 const PARTITIONS: u32 = 2;
-/// A `delivery_timeout` that is long enough for every fault.
+/// A `delivery_timeout` that is long enough to outlast every simulated fault.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 const fn millis(count: u64) -> Duration {
@@ -41,12 +41,12 @@ enum Event {
     Arrives(Message),
     /// The producer gets the response of a request.
     Responds(u64, BatchResult),
-    /// A partition answers a request that it has held long enough.
+    /// A request times out in a partition's reorder buffer, and the partition responds to it.
     Releases(usize),
     ProducerId(Result<ProducerIdentity, Error>),
 }
 
-/// Counts events of all histories. The test fails if one hardly ever happens.
+/// Counts each kind of simulated event across all random runs. The test fails if a kind is too rare to be well tested.
 #[derive(Debug, Default)]
 struct Counts {
     acknowledged: u64,
@@ -63,11 +63,11 @@ struct Counts {
     ids: i64,
     ghosts: u64,
     unknown_ids: u64,
-    /// Partitions that lost their end while a request to them was in flight.
+    /// How often a partition lost the end of its log while a request to it was in flight.
     lost_ends: u64,
 }
 
-/// An accepted record.
+/// A record that the test has passed to the producer, with the future for its result.
 struct Sent {
     partition: usize,
     at: Duration,
@@ -87,17 +87,18 @@ struct World<'c> {
     /// The producer's requests without a response.
     in_flight: HashMap<u64, ReadyBatch>,
     next_request: u64,
-    /// Refused requests. No copy of them arrives later; the protocol relies on this.
+    /// The requests that a partition has rejected. The simulated network delivers no later duplicate of them, because
+    /// the protocol assumes that none arrives.
     refused: HashSet<u64>,
-    /// Batches that arrived before an earlier one.
+    /// The batches that reached their partition out of order, ahead of a batch with a lower sequence number.
     too_early: HashSet<(usize, ProducerSequence)>,
-    /// The record of each value.
+    /// All records that the test has sent, indexed by their value, which is a serial number.
     deliveries: Vec<Sent>,
     /// The number of failed records at the last check.
     failed: u64,
-    /// The value of each sequence.
+    /// The record value sent under each partition and sequence number, to detect two records with the same number.
     sequenced: HashMap<(usize, ProducerSequence), u64>,
-    /// The bytes of each batch, by partition, stamp and number of records.
+    /// The bytes of each batch, by partition, producer id, epoch, sequence and number of records.
     bytes: HashMap<(usize, ProducerSequence, usize), Vec<u8>>,
     /// Ids that another producer has fenced.
     fenced_ids: HashSet<i64>,
@@ -126,8 +127,7 @@ impl<'c> World<'c> {
             batch_bytes: rng.usize(100..260),
             linger: millis(5),
             delivery_timeout: if is_long { LONG_TIMEOUT } else { millis(rng.u64(1_500..6_000)) },
-            // A request with a shorter time limit than a partition holds early ones never gets the answer
-            // `sequence-gap`.
+            // A request whose timeout is shorter than the reorder buffer's never receives `sequence-gap`.
             request_timeout: millis(rng.u64(if is_long { 1_200..2_500 } else { 300..2_500 })),
             retry_backoff: millis(10),
             retry_backoff_max: millis(rng.u64(10..400)),
@@ -217,7 +217,7 @@ impl<'c> World<'c> {
             self.send(sending);
         }
         if self.accumulator.needs_producer_id(self.now) {
-            let answer = match self.rng.u8(..10) {
+            let response = match self.rng.u8(..10) {
                 0 if self.has_fault() => Err(problem("not-found", 404)),
                 1..4 if self.has_fault() => Err(broken()),
                 _ => {
@@ -228,7 +228,7 @@ impl<'c> World<'c> {
                 }
             };
             let after = millis(self.rng.u64(..50));
-            self.later(after, Event::ProducerId(answer));
+            self.later(after, Event::ProducerId(response));
         }
         self.check_expired();
         let wake = self.accumulator.next_wake();
@@ -255,7 +255,7 @@ impl<'c> World<'c> {
             },
             39 => match self.rng.u8(..8) {
                 0 => self.pass(FORGOTTEN_AFTER + millis(1)),
-                // Requests may still be in flight when the silence ends the epoch.
+                // Requests may still be in flight when the epoch ends because of inactivity.
                 1 => {
                     let before = millis(self.rng.u64(..1_000));
                     self.pass(SILENCE_MAX - before);
@@ -267,7 +267,8 @@ impl<'c> World<'c> {
         self.poll();
     }
 
-    /// Lets everything complete without faults, and checks that new records are written then.
+    /// Ends a simulation run: stops injecting faults, lets all pending records complete, and checks that new records
+    /// can still be written.
     fn end(&mut self) {
         self.fault_rate = 0;
         self.accumulator.flush();
@@ -298,8 +299,8 @@ fn result_of(delivery: &mut Delivery) -> Option<Result<RecordPosition, ProducerE
     }
 }
 
-/// Acknowledged records are written once and in order, and results are true, whatever the network, the servers and the
-/// clock do.
+/// Acknowledged records are written once and in order, and results are correct, whatever the network, the servers and
+/// the clock do.
 #[test]
 fn once_and_in_order() {
     let histories = test_volume(2_000, 15_000);

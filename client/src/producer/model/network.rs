@@ -1,4 +1,4 @@
-//! The network: delays, losses and copies of requests and responses, and faults of the node.
+//! A simulated network that delays, drops and duplicates requests and responses, and injects node failures.
 
 use super::partition::{BufferedRequest, Message, ProducerEntry, REORDER_TIMEOUT, Response};
 use super::*;
@@ -11,7 +11,7 @@ impl World<'_> {
         let bytes = body.into_bytes();
         let stored = StoredBatches::new(bytes.clone()).next().unwrap().unwrap();
         stored.verify().unwrap();
-        let producer = stored.header.producer().expect("every batch has a stamp");
+        let producer = stored.header.producer().expect("every batch has a producer");
         let value = |text: &[u8]| String::from_utf8_lossy(text).parse::<u64>().unwrap();
         let values: Vec<u64> =
             stored.records().unwrap().iter().map(|record| value(record.unwrap().value.unwrap())).collect();
@@ -57,7 +57,8 @@ impl World<'_> {
         }
     }
 
-    /// Loses, delays, copies or refuses a request that would arrive after `out`.
+    /// Injects a fault by dropping, delaying, duplicating or rejecting a request. `out` is the request's normal network
+    /// delay.
     fn disturb(&mut self, message: Message, out: Duration) {
         let request = message.request;
         let responds = |result| Event::Responds(request, result);
@@ -151,7 +152,7 @@ impl World<'_> {
         }
     }
 
-    /// Answers held requests whose earlier ones have arrived.
+    /// Responds to buffered requests whose predecessors have arrived.
     fn release_buffered(&mut self, place: usize) {
         loop {
             let buffered = std::mem::take(&mut self.partitions[place].buffered);
@@ -210,7 +211,7 @@ impl World<'_> {
         }
     }
 
-    /// Another producer starts a new epoch of one of the ids.
+    /// Simulates another producer that fences one of the producer ids by starting a new epoch.
     pub(super) fn fence(&mut self) {
         let place = self.rng.usize(..self.partitions.len());
         let mut ids: Vec<i64> = self.partitions[place].producers.keys().copied().collect();
@@ -222,7 +223,7 @@ impl World<'_> {
         }
     }
 
-    /// The node loses power. Requests to it are lost, and one partition loses its end.
+    /// The node loses power. Requests to it are lost, and one partition loses the end of its log.
     pub(super) fn cut_power(&mut self) {
         let place = self.rng.usize(..self.partitions.len());
         let lost = self.rng.usize(1..6);

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::{sequence_after, sequences_behind};
 
-/// Remembered batches of a producer.
+/// How many batches a partition remembers per producer.
 const REMEMBERED: usize = 5;
-/// Held requests of a producer, and how long they are held.
+/// How many out-of-order requests a simulated partition buffers per producer.
 const BUFFERED_MAX: usize = 4;
 pub(super) const REORDER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most refused records in one response.
+/// The maximum number of rejected records that one response lists.
 const REFUSED_MAX: usize = 3;
 /// How long an inactive producer is remembered.
 pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(360);
@@ -34,17 +34,17 @@ pub(super) struct Message {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Response {
     Written(u64),
-    /// A duplicate, with its offset if that is remembered.
+    /// The batch was already written. Contains its offset, if the partition still remembers it.
     Duplicate(Option<u64>),
-    /// The expected sequence.
+    /// The batch was rejected because of a sequence gap. Contains the sequence number that the partition expects.
     Gap(i32),
     Fenced,
     TooLarge,
-    /// The indexes of the first refused records.
+    /// The batch was rejected because it has invalid records. Contains the indexes of the first few.
     Rejected(Vec<u32>),
     /// The cluster has not assigned the producer id.
     UnknownId,
-    /// Another copy replaces this one.
+    /// The outcome is unknown, because a newer copy of the request replaced this one in the reorder buffer.
     Unknown,
 }
 
@@ -74,7 +74,7 @@ pub(super) struct WrittenBatch {
 
 #[derive(Debug)]
 pub(super) struct BufferedRequest {
-    /// The time at which it is answered.
+    /// When the request times out in the reorder buffer.
     pub(super) until: Duration,
     pub(super) message: Message,
 }
@@ -84,18 +84,18 @@ pub(super) struct Partition {
     pub(super) log: Vec<u64>,
     pub(super) batches: Vec<WrittenBatch>,
     pub(super) producers: HashMap<i64, ProducerEntry>,
-    /// In order of arrival.
+    /// The out-of-order requests that wait for earlier sequence numbers, in order of arrival.
     pub(super) buffered: Vec<BufferedRequest>,
     pub(super) refused: HashSet<u64>,
     pub(super) records_max: usize,
-    /// The first id assigned since the data was replaced.
+    /// The lowest producer id that the node knows. Lower ids were assigned before its data directory was wiped.
     pub(super) ids_from: i64,
-    /// Values and offsets of lost records.
+    /// The values and offsets of the records that were lost in simulated node failures.
     pub(super) lost: HashSet<(u64, u64)>,
 }
 
 impl Partition {
-    /// Returns the response; `None` if the request has to be held.
+    /// Returns the response, or `None` if the request must wait in the reorder buffer.
     pub(super) fn receive(&mut self, now: Duration, message: &Message, is_last_chance: bool) -> Option<Response> {
         let Message { producer, values, .. } = message;
         if producer.id < self.ids_from {
@@ -151,8 +151,8 @@ impl Partition {
         self.batches.push(WrittenBatch { producer, records, base });
     }
 
-    /// Loses its last batches, and rebuilds the producers from the others. Each producer keeps its first batch: without
-    /// it, any batch in flight could start the producer again.
+    /// Drops the last batches, and rebuilds the producer state from the rest. Each producer's first batch is kept,
+    /// because a partition that does not know a producer would accept any batch in flight.
     pub(super) fn lose_end(&mut self, now: Duration, batches: usize) {
         let firsts =
             self.producers.keys().filter_map(|id| self.batches.iter().position(|batch| batch.producer.id == *id));
@@ -170,8 +170,8 @@ impl Partition {
         self.producers.retain(|_, known| known.active + FORGOTTEN_AFTER > now);
     }
 
-    /// Holds a request until the earlier ones arrive. Returns the request that is answered for it: an older copy, or
-    /// the one with the highest sequence if the producer has too many.
+    /// Buffers a request until its predecessors arrive. Returns the evicted request, if any, with its response: an
+    /// older copy of this request, or the request with the highest sequence if the producer's buffer is full.
     pub(super) fn buffer(&mut self, now: Duration, message: Message) -> Option<(Message, Response)> {
         let producer = message.producer;
         let expected = self.producers.get(&producer.id).map_or(0, |known| known.next);
@@ -186,7 +186,8 @@ impl Partition {
         (own().count() > BUFFERED_MAX).then(|| (self.buffered.remove(last).message, Response::Gap(expected)))
     }
 
-    /// Returns a request that was held long enough. For an unknown producer it is the one with the lowest sequence.
+    /// Removes and returns an out-of-order request that has waited too long for its predecessors. If the partition does
+    /// not know the request's producer, returns that producer's buffered request with the lowest sequence number.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Message> {
         self.forget(now);
         let due = self.buffered.iter().position(|buffered| buffered.until <= now)?;

@@ -1,7 +1,7 @@
-//! A connection to a node, with or without TLS, and the requests on it.
+//! Opens the benchmark's connections, with or without TLS, and sends requests on them.
 //!
-//! It uses hyper without a connection pool, because the connections are measured: HTTP/1.1 with one request at a time,
-//! or HTTP/2 with several.
+//! This module uses hyper without a connection pool, because the benchmark must control the number of connections. A
+//! connection uses HTTP/1.1 for one request at a time, or HTTP/2 for concurrent requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +20,16 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// The time limit for a new connection.
+/// The timeout for a new connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The limit for a response. It is larger than any requested page.
-const ANSWER_BYTES_MAX: usize = 128 << 20;
+/// The maximum response size, which is larger than any fetch that the benchmark requests.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// The node's address, the headers of all requests, and the time limit of a request.
 #[derive(Debug, Clone)]
 pub struct Node {
     endpoint: Endpoint,
-    /// The host, and the port unless it is the scheme's.
+    /// The host, followed by the port unless it is the scheme's default.
     authority: String,
     timeout: Duration,
 }
@@ -55,8 +55,8 @@ pub struct Call {
     content_type: Option<HeaderValue>,
 }
 
-/// One sender on a connection. With HTTP/2 several senders share a connection. It is opened with the first request, and
-/// again after an error.
+/// A handle that sends one request at a time to the node. With HTTP/2, several handles share a TCP connection, which is
+/// opened for the first request and reopened after an error.
 #[derive(Debug)]
 pub struct Connection {
     node: Node,
@@ -101,9 +101,9 @@ impl Node {
         Ok(Call { method, uri, path, content_type: content_type.map(HeaderValue::from_static) })
     }
 
-    /// Opens a connection for `protocol`, by its name in TLS.
+    /// Opens a connection. `protocol` is the ALPN name to offer in the TLS handshake.
     async fn connect(&self, protocol: &[u8]) -> Result<TokioIo<Box<dyn Stream>>, Error> {
-        let late = |_| std::io::Error::other("no answer in time");
+        let late = |_| std::io::Error::other("connection timed out");
         let connecting = tokio::time::timeout(CONNECT_TIMEOUT, self.open(protocol)).await;
         connecting.map_err(late).flatten().map(TokioIo::new).map_err(|error| {
             let address = self.endpoint.url.as_str().trim_end_matches('/');
@@ -129,7 +129,7 @@ impl Connection {
     /// Sends a request and reads the whole response.
     ///
     /// # Errors
-    /// Those of any call. After a broken connection or a timeout, the next request opens a new connection.
+    /// If the request fails. After a broken connection or a timeout, the next request opens a new connection.
     pub(crate) async fn exchange(&mut self, call: &Call, body: Bytes) -> Result<HttpResponse, Error> {
         let timeout = self.node.timeout;
         let outcome = match tokio::time::timeout(timeout, self.send(call, body)).await {
@@ -188,8 +188,8 @@ impl Connection {
             }
         };
         let (head, body) = response.into_parts();
-        // The limit also holds for error responses.
-        let body = Limited::new(body, ANSWER_BYTES_MAX)
+        // The size limit also applies to error responses.
+        let body = Limited::new(body, RESPONSE_BYTES_MAX)
             .collect()
             .await
             .map_err(|error| Error::Broken(error.to_string()))?
@@ -204,9 +204,9 @@ impl Connection {
 fn problem(status: u16, body: &[u8]) -> Problem {
     serde_json::from_slice(body).unwrap_or_else(|_| Problem {
         status: Some(status),
-        code: "foreign-answer".to_owned(),
-        title: "Not a response of a Tidegate node".to_owned(),
-        detail: format!("the answer has status {status} and no problem object"),
+        code: "foreign-response".to_owned(),
+        title: "Response is not from a Tidegate node".to_owned(),
+        detail: format!("the response has status {status} and no problem object"),
         request_id: None,
         retryable: false,
         side_effects: "possible".to_owned(),
@@ -222,11 +222,11 @@ impl HttpResponse {
     pub(crate) fn number(&self, name: &'static str) -> Result<u64, Error> {
         let text = self.headers.get(name).and_then(|value| value.to_str().ok());
         text.and_then(|text| text.parse().ok())
-            .ok_or_else(|| unexpected(&format!("its header '{name}' is missing or no number")))
+            .ok_or_else(|| unexpected(&format!("the response header '{name}' is missing or is not a number")))
     }
 }
 
 /// The error for a response with an unexpected content.
 pub(crate) fn unexpected(reason: &str) -> Error {
-    Error::BadResponse { call: "a request of the bench".to_owned(), reason: reason.to_owned() }
+    Error::BadResponse { call: "a benchmark request".to_owned(), reason: reason.to_owned() }
 }

@@ -1,4 +1,5 @@
-//! The consumers: read pages repeatedly or wait for new records, and read acknowledged records for the comparison.
+//! Runs the benchmark's consumers, which either reread a topic in a loop or follow new records. Also reads the
+//! acknowledged records back for the integrity check.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,24 +22,25 @@ use super::tally::RequestStats;
 use super::workers;
 use crate::failure::Failure;
 
-/// How long a fetch waits for records, and so the delay until a consumer ends.
+/// How long a fetch waits for records. This is also how long a consumer can take to stop.
 const WAIT_MS: u64 = 500;
-/// The time limit until acknowledged records can be read.
+/// How long the integrity check waits for acknowledged records to become readable. With `acks=leader`, a record is
+/// acknowledged before it can be read.
 const READABLE_MS: u64 = 5_000;
 /// The pause after a temporary error.
 const BACKOFF: Duration = Duration::from_millis(10);
-/// The time limit until all acknowledged records were received.
+/// How long to wait for the consumers to receive all acknowledged records.
 const LATEST: Duration = Duration::from_secs(10);
 
-/// The behaviour of consumers.
+/// How the benchmark's consumers read the topic, and which latency they measure.
 #[derive(Debug)]
 pub enum ConsumeMode {
     /// Read from the start to the end, then start again.
     Around,
-    /// Read to the end, then wait for new records. Latencies are those of fetches.
+    /// Read to the end, then wait for new records. Measures the latency of each fetch.
     Follow,
-    /// As `Follow`, up to the offsets in `ends`. Latencies are those of records, from the stamp in their values, which
-    /// counts from `epoch`.
+    /// Waits for new records until the offsets in `ends` are reached, and measures end-to-end latency. Each record's
+    /// value contains its send time, counted from the instant `epoch`.
     Latency { epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>> },
 }
 
@@ -51,7 +53,7 @@ pub struct ConsumeRun {
     way: ConsumeMode,
     schedule: Arc<Schedule>,
     progress: Arc<Progress>,
-    /// Not held across an `await`.
+    /// The results that the consumer tasks have collected. The lock is never held across an `await`.
     state: Mutex<State>,
 }
 
@@ -62,19 +64,20 @@ struct State {
     unseen: u64,
 }
 
-/// The result of a run.
+/// What the consumers of a benchmark measured.
 #[derive(Debug)]
 pub struct Consumed {
     pub tally: RequestStats,
     /// The error that ended the run early.
     pub ended_early: Option<Error>,
-    /// Acknowledged records that were not received in time.
+    /// The number of acknowledged records that the consumers did not receive before the timeout.
     pub unseen: u64,
-    /// With `--rate`: requests that were due and never sent.
+    /// The number of requests that `--rate` scheduled but that were never sent; `None` without `--rate`.
     pub unsent: Option<u64>,
 }
 
 impl ConsumeRun {
+    /// Prepares the shared state of the benchmark's consumers.
     ///
     /// # Errors
     /// None in practice.
@@ -96,10 +99,10 @@ impl ConsumeRun {
         })
     }
 
-    /// Fetches until the schedule ends. Each connection starts with another partition, if there are enough.
+    /// Fetches until the schedule ends. Each connection starts at a different partition, if there are enough.
     ///
     /// # Errors
-    /// Only internal errors. Errors of the server are in the result.
+    /// Only internal errors. Server errors are reported in the result.
     pub fn run(self, connections: Vec<Connection>) -> LocalBoxFuture<'static, Result<Consumed, Failure>> {
         Box::pin(self.run_workers(connections))
     }
@@ -119,10 +122,11 @@ impl ConsumeRun {
             });
         }
         workers::join(tasks, &this.schedule).await?;
-        let this = Arc::into_inner(this).ok_or_else(|| Failure::Local("a reader did not end".to_owned()))?;
+        let this = Arc::into_inner(this)
+            .ok_or_else(|| Failure::Local("internal error: a benchmark consumer did not stop".to_owned()))?;
         let State { mut tally, ended_early, unseen } = this.state.into_inner();
         let now = Instant::now();
-        // Consumers of stamped records have no schedule of their own.
+        // Consumers that follow the producers have no schedule of their own.
         let unsent = if matches!(this.way, ConsumeMode::Around) { this.schedule.unsent(now) } else { None };
         if let Some(unsent) = unsent {
             tally.unsent(unsent, now, 1);
@@ -161,7 +165,8 @@ impl ConsumeRun {
         }
     }
 
-    /// Reads a partition until all acknowledged records were received.
+    /// Reads a partition until all acknowledged records have been received, or until the wait for the last ones times
+    /// out.
     async fn watch(
         &self,
         mut connection: Connection,
@@ -231,10 +236,10 @@ fn is_gone(code: Option<ErrorCode>) -> bool {
     matches!(code, Some(ErrorCode::OffsetOutOfRange | ErrorCode::PartitionNotFound | ErrorCode::TopicNotFound))
 }
 
-/// Reads the acknowledged records in `expected`. Missing records are no error here, but a difference.
+/// Reads back the acknowledged records in `expected`. Missing records show up in the later comparison, not as an error.
 ///
 /// # Errors
-/// Those of any call.
+/// If a request fails.
 pub fn read_back<'a>(
     node: &'a Node,
     pages: &'a Pages,

@@ -1,4 +1,4 @@
-//! Compares acknowledged with stored records: a sum of hashes over partition, offset and value.
+//! Checks that the stored records match the acknowledged records, by summing hashes of partition, offset and value.
 //!
 //! The sum does not depend on the order, and changes if a record is altered, moved or missing. Records with an unknown
 //! outcome may lie between acknowledged ones, so the acknowledged ranges of offsets are kept, and only these are
@@ -10,35 +10,36 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-/// The name of the hash function. Results with another one cannot be compared.
+/// The name of the hash function. Results that used a different function cannot be compared.
 pub const ALGORITHM: &str = "sum-xxh3-64";
-/// The most ranges of a partition. There are several only after errors.
+/// The maximum number of offset ranges per partition. A partition has several ranges only after errors.
 const RANGES_MAX: usize = 100_000;
 
-/// The acknowledged or read records of one partition.
+/// A summary (offset ranges and hash sum) of one partition's records, used to compare the acknowledged records with the
+/// records read back.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
     records: u64,
     sum: u64,
-    /// Sorted, not adjacent.
+    /// The offset ranges, sorted, with adjacent ranges merged.
     ranges: Vec<Range<u64>>,
 }
 
-/// The partition in a result.
+/// A partition's digest as it appears in a result file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionDigest {
     pub partition: u32,
     pub records: u64,
-    /// The sum as 16 hex digits.
+    /// The sum of the hashes of the partition's records, as 16 hex digits.
     pub hash: String,
-    /// Ranges of offsets, `[start, end)`.
+    /// The offset ranges of the acknowledged records, each as `[start, end)`.
     pub ranges: Vec<(u64, u64)>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Digests {
     partitions: BTreeMap<u32, Digest>,
-    /// There were more than [`RANGES_MAX`] ranges.
+    /// Whether a partition had more than [`RANGES_MAX`] offset ranges, in which case the records cannot be verified.
     overflowed: bool,
 }
 
@@ -56,7 +57,7 @@ impl Digest {
         self.records += 1;
     }
 
-    /// Adds a range. Returns `false` if there are too many.
+    /// Adds the offset range `start..end`. Returns `false` if the limit on the number of ranges is reached.
     fn cover(&mut self, start: u64, end: u64) -> bool {
         // The new range is usually the last one.
         let at = self.ranges.partition_point(|range| range.end < start);
@@ -77,7 +78,7 @@ impl Digest {
 }
 
 impl Digests {
-    /// Adds acknowledged records with these hashes from offset `base` on.
+    /// Adds acknowledged records at consecutive offsets from `base`, given the hashes of their values.
     pub(crate) fn acknowledge(&mut self, partition: u32, base: u64, value_hashes: &[u64]) {
         let digest = self.partitions.entry(partition).or_default();
         for (offset, hash) in (base..).zip(value_hashes) {
@@ -86,7 +87,7 @@ impl Digests {
         self.overflowed |= !digest.cover(base, base + value_hashes.len() as u64);
     }
 
-    /// Whether all ranges were kept, so that a comparison is possible.
+    /// Whether every acknowledged offset range was recorded, which is required to verify the stored records.
     pub fn is_complete(&self) -> bool {
         !self.overflowed
     }
@@ -95,7 +96,7 @@ impl Digests {
         self.partitions.values().map(|digest| digest.records).sum()
     }
 
-    /// Returns each partition with the start of its first range and the end of the last.
+    /// Returns `(partition, start offset, end offset)` for each partition, spanning all of its acknowledged records.
     pub fn spans(&self) -> Vec<(u32, u64, u64)> {
         let span = |(partition, digest): (&u32, &Digest)| {
             Some((*partition, digest.ranges.first()?.start, digest.ranges.last()?.end))
@@ -103,7 +104,7 @@ impl Digests {
         self.partitions.iter().filter_map(span).collect()
     }
 
-    /// Returns the same ranges with empty sums, for reading.
+    /// Returns a copy with the same offset ranges but no hashes, to which records are added as they are read back.
     pub(crate) fn to_read(&self) -> Self {
         let empty = |(partition, digest): (&u32, &Digest)| {
             (*partition, Digest { ranges: digest.ranges.clone(), ..Digest::default() })
@@ -111,7 +112,7 @@ impl Digests {
         Self { partitions: self.partitions.iter().map(empty).collect(), overflowed: self.overflowed }
     }
 
-    /// Adds a record that was read, if it lies in a range.
+    /// Adds the hash of a record that was read back, unless its offset is outside the acknowledged ranges.
     pub fn read(&mut self, partition: u32, offset: u64, value_hash: u64) {
         if let Some(digest) = self.partitions.get_mut(&partition)
             && digest.holds(offset)
@@ -120,7 +121,7 @@ impl Digests {
         }
     }
 
-    /// Returns the partitions for a result.
+    /// Returns each partition's offset ranges and hash sum, for the benchmark's result file.
     pub fn list(&self) -> Vec<PartitionDigest> {
         let show = |(partition, digest): (&u32, &Digest)| PartitionDigest {
             partition: *partition,
@@ -131,10 +132,10 @@ impl Digests {
         self.partitions.iter().map(show).collect()
     }
 
-    /// Parses the partitions of a result.
+    /// Rebuilds the digests from the partition entries of a benchmark's result file.
     ///
     /// # Errors
-    /// A message if the result is invalid.
+    /// A message if an entry is invalid.
     pub fn from_list(list: Vec<PartitionDigest>) -> Result<Self, String> {
         let mut digests = Self::default();
         for PartitionDigest { partition, records, hash, ranges } in list {
@@ -145,7 +146,7 @@ impl Digests {
             let covered =
                 ranges.iter().try_fold(0_u64, |sum, (start, end)| sum.checked_add(end.saturating_sub(*start)));
             if !in_order || covered != Some(records) {
-                return Err(format!("partition {partition}: its ranges are not those of {records} records"));
+                return Err(format!("partition {partition}: its offset ranges do not match {records} records"));
             }
             let ranges = ranges.into_iter().map(|(start, end)| start..end).collect();
             digests.partitions.insert(partition, Digest { records, sum, ranges });
@@ -164,9 +165,7 @@ impl Digests {
                     digest.records, other.records
                 ))
             } else if other.sum != digest.sum {
-                Some(format!(
-                    "partition {partition}: the records that can be read are not those that were acknowledged"
-                ))
+                Some(format!("partition {partition}: the stored records differ from the acknowledged records"))
             } else {
                 None
             }

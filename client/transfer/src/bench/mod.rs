@@ -1,4 +1,4 @@
-//! The requests of `tidegate bench`.
+//! Generates, sends and measures the requests of `tidegate bench`.
 //!
 //! | module | subject |
 //! |---|---|

@@ -12,7 +12,7 @@ use tidegate_types::StoredBatches;
 use super::connection::{Connection, HttpResponse, Node, unexpected};
 use super::payload::ValueShape;
 
-/// The parameters of fetches.
+/// The settings with which the benchmark fetches records from a topic.
 #[derive(Debug, Clone)]
 pub struct Pages {
     node: Node,
@@ -22,7 +22,7 @@ pub struct Pages {
     bytes: usize,
 }
 
-/// One page and its next offset.
+/// One fetch response, and the offset to fetch next.
 #[derive(Debug)]
 pub struct Page {
     form: ValueShape,
@@ -34,7 +34,7 @@ pub struct Page {
 }
 
 impl Pages {
-    /// Pages with up to `records` (JSON only) and about `bytes`.
+    /// Configures fetches of about `bytes` bytes each. JSON fetches are also limited to `records` records.
     pub fn new(node: &Node, topic: &str, form: ValueShape, records: u32, bytes: usize) -> Self {
         Self { node: node.clone(), topic: topic.to_owned(), form, records, bytes }
     }
@@ -42,7 +42,7 @@ impl Pages {
     /// Fetches the page at `offset`. Waits up to `wait_ms` for records.
     ///
     /// # Errors
-    /// Those of any call.
+    /// If the request fails.
     pub async fn fetch(
         &self,
         connection: &mut Connection,
@@ -58,14 +58,14 @@ impl Pages {
         let wait = if wait_ms == 0 { String::new() } else { format!("&max_wait_ms={wait_ms}") };
         let target =
             format!("/v1/topics/{topic}/partitions/{partition}/{what}?offset={offset}&max_bytes={bytes}{most}{wait}");
-        let answer: HttpResponse =
+        let response: HttpResponse =
             connection.exchange(&self.node.call(Method::GET, &target, None)?, Bytes::new()).await?;
-        let next_offset = answer.number("next-offset")?;
-        let end = answer.number("last-stable-offset").or_else(|_| answer.number("high-watermark"))?;
+        let next_offset = response.number("next-offset")?;
+        let end = response.number("last-stable-offset").or_else(|_| response.number("high-watermark"))?;
         if next_offset < offset {
-            return Err(unexpected("it leads backwards"));
+            return Err(unexpected("the fetch response's next offset is before the requested offset"));
         }
-        Ok(Page { form: self.form, start: offset, next_offset, end, body: answer.body })
+        Ok(Page { form: self.form, start: offset, next_offset, end, body: response.body })
     }
 }
 
@@ -75,7 +75,7 @@ struct Records<'a> {
     records: Vec<Record<'a>>,
 }
 
-/// A record's value in one of its JSON forms; none for a tombstone.
+/// A record in a JSON fetch response. Its value is in one of the fields; a tombstone has none of them.
 #[derive(Debug, Deserialize)]
 struct Record<'a> {
     offset: u64,
@@ -88,7 +88,7 @@ struct Record<'a> {
 }
 
 impl Page {
-    /// The number of offsets in the page.
+    /// The number of offsets that this fetch response covers, which the benchmark counts as records.
     pub const fn records(&self) -> u64 {
         self.next_offset - self.start
     }

@@ -1,7 +1,7 @@
-//! Builds request bodies before the run: a pool with distinct values, and their hashes.
+//! Builds a pool of request bodies with distinct values, and computes their hashes, before the benchmark starts.
 //!
-//! Each value is `{"t":"<16 hex digits>","d":"<filler>"}`. `t` is a stamp: the number of the value or, for end-to-end
-//! latencies, its due time.
+//! Each value is `{"t":"<16 hex digits>","d":"<filler>"}`. The field `t` holds the scheduled send time when end-to-end
+//! latency is measured, and the value's sequence number otherwise.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -11,30 +11,30 @@ use twox_hash::XxHash3_64;
 
 use crate::failure::Failure;
 
-/// The size of the pool, unless a single body is larger.
+/// The total size of the request bodies that are built before the benchmark, unless a single body is larger.
 const POOL_BYTES: usize = 16 << 20;
 const POOL_BODIES: usize = 64;
-/// The start of a value, before the stamp.
+/// The fixed prefix of every generated record value. The send time follows it.
 const HEAD: &str = r#"{"t":""#;
 const SEND_TIME_DIGITS: usize = 16;
-/// The smallest value: a JSON object with its stamp.
+/// The size of the smallest value: a JSON object with a send time and no filler.
 pub const VALUE_BYTES_MIN: usize = 31;
 
-/// A body and the hashes of its values.
+/// The body of a produce request, and the hashes of the record values in it.
 #[derive(Debug, Clone)]
 pub struct Body {
     pub bytes: Bytes,
-    /// The hashes, in order.
+    /// The hash of each record value, in the order of the records in the request.
     pub hashes: Vec<u64>,
 }
 
-/// The form of bodies.
+/// The format and size of request bodies.
 #[derive(Debug, Clone)]
 pub struct Shape {
     form: ValueShape,
     codec: Codec,
     records: usize,
-    /// The text from which values take different parts.
+    /// Padding text. Each value uses a different slice of it.
     filler: String,
     filler_bytes: usize,
     /// The timestamp in stored batches, in milliseconds since 1970.
@@ -45,14 +45,14 @@ pub fn hash(value: &[u8]) -> u64 {
     XxHash3_64::oneshot(value)
 }
 
-/// Returns the stamp of a value, if there is one.
+/// Returns the send time in a value, if there is one.
 pub(crate) fn send_time_of(value: &[u8]) -> Option<u64> {
     let digits = value.strip_prefix(HEAD.as_bytes())?.get(..SEND_TIME_DIGITS)?;
     u64::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
 impl Shape {
-    /// Returns the form that the flags describe. `timestamp` is the current time.
+    /// Returns the request body settings that `flags` select. `timestamp` is the current time.
     pub fn new(flags: BodyFlags, timestamp: i64) -> Self {
         let filler_bytes = flags.record_bytes.saturating_sub(VALUE_BYTES_MIN);
         Self {
@@ -65,7 +65,7 @@ impl Shape {
         }
     }
 
-    /// Changes the form to stored batches, the fastest way to fill a topic.
+    /// Switches the request format to binary record batches, which is the fastest way to fill a topic.
     pub fn with_batches(mut self) -> Self {
         self.form = ValueShape::Batches;
         self
@@ -86,7 +86,7 @@ impl Shape {
         self.records
     }
 
-    /// Returns one value. `index` selects its filler.
+    /// Generates a record value that contains `send_time`. `index` selects the padding text, so that values differ.
     fn value(&self, send_time: u64, index: usize) -> String {
         let free = self.filler.len() - self.filler_bytes;
         // A prime step, so that neighbouring values differ.
@@ -94,10 +94,10 @@ impl Shape {
         format!("{HEAD}{send_time:016x}\",\"d\":\"{}\"}}", &self.filler[start..start + self.filler_bytes])
     }
 
-    /// Builds a body. `send_time` returns the stamp of each value by its index in the body.
+    /// Builds a produce request body. `send_time` maps a record's index to the send time to embed in its value.
     ///
     /// # Errors
-    /// If a batch cannot have these records.
+    /// If the records cannot be encoded as a batch.
     pub fn body(&self, first_index: usize, send_time: impl Fn(usize) -> u64) -> Result<Body, Failure> {
         let values: Vec<String> = (0..self.records).map(|n| self.value(send_time(n), first_index + n)).collect();
         let hashes = values.iter().map(|value| hash(value.as_bytes())).collect();
@@ -124,10 +124,10 @@ impl Shape {
         Ok(batch::encode(&records, self.codec)?)
     }
 
-    /// Builds the pool of bodies.
+    /// Builds the request bodies that the benchmark's producers send round-robin.
     ///
     /// # Errors
-    /// As [`Shape::body`].
+    /// The same as [`Shape::body`].
     pub fn pool(&self) -> Result<Vec<Body>, Failure> {
         let body_bytes = (self.filler_bytes + VALUE_BYTES_MIN) * self.records;
         let count = (POOL_BYTES / body_bytes.max(1)).clamp(1, POOL_BODIES);
@@ -135,8 +135,8 @@ impl Shape {
     }
 }
 
-/// Returns text without characters that JSON escapes. Each byte has 6 random bits, so a codec saves a quarter at most,
-/// unless `compressible` is set.
+/// Generates padding for record values, without characters that JSON escapes. Unless `compressible` is set, each byte
+/// has 6 random bits, so compression saves at most a quarter.
 fn filler(bytes: usize, compressible: bool) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
     if compressible {
@@ -152,7 +152,7 @@ fn filler(bytes: usize, compressible: bool) -> String {
     (0..bytes).map(|_| next()).collect()
 }
 
-/// What records are sent or fetched as.
+/// The format in which records are sent or fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ValueShape {
@@ -166,7 +166,7 @@ pub enum ValueShape {
     Batches,
 }
 
-/// What the flags of `bench` say about bodies.
+/// The `bench` flags that determine the request bodies.
 #[derive(Debug, Clone, Copy)]
 pub struct BodyFlags {
     pub form: ValueShape,
@@ -192,7 +192,7 @@ mod tests {
         }
     }
 
-    /// A value has the requested size, is JSON, differs from its neighbours and returns its stamp.
+    /// A value has the requested size, is valid JSON, differs from its neighbours and contains its send time.
     #[test]
     fn values() {
         for bytes in [VALUE_BYTES_MIN, 100, 1024] {

@@ -1,4 +1,4 @@
-//! The producers: send bodies from the pool or with stamps, and record the acknowledgements.
+//! Runs the benchmark's producers, which send prebuilt or freshly timestamped bodies and record the acknowledgements.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,16 +23,16 @@ use crate::failure::Failure;
 /// The pause after a temporary error.
 const BACKOFF: Duration = Duration::from_millis(10);
 
-/// The source of bodies.
+/// Where the benchmark's producers get their request bodies from.
 #[derive(Debug)]
 pub enum Source {
-    /// Prepared bodies, which are sent in turn.
+    /// Prebuilt bodies, which are sent round-robin.
     Pool(Vec<Body>),
-    /// New bodies. Each value's stamp is its due time in nanoseconds since the given instant.
+    /// Bodies built for each request. Each value contains its scheduled send time, in nanoseconds since this instant.
     Timestamped(Instant),
 }
 
-/// The target of records.
+/// Where the benchmark's producers send their records.
 #[derive(Debug)]
 pub struct Target<'a> {
     pub node: &'a Node,
@@ -46,13 +46,13 @@ pub struct ProduceRun {
     shape: Shape,
     source: Source,
     acks: AcksName,
-    /// The request of each partition.
+    /// The prepared produce request (without its body) for each partition.
     calls: Vec<Call>,
     schedule: Arc<Schedule>,
     progress: Arc<Progress>,
-    /// The number of started requests. It selects the body and the partition.
+    /// The number of requests started so far, used to choose the next body and partition round-robin.
     begun: AtomicU64,
-    /// Not held across an `await`.
+    /// The results that the producer tasks have collected. The lock is never held across an `await`.
     state: Mutex<State>,
 }
 
@@ -64,7 +64,7 @@ struct State {
 }
 
 impl State {
-    /// With `--rate`, a failed request counts as a latency up to now.
+    /// Counts an error. With `--rate`, the time since the request was due is also recorded as a latency.
     fn failed(&mut self, error: &Error, due: Instant, is_open_loop: bool) {
         self.tally.error(error);
         if is_open_loop {
@@ -73,21 +73,22 @@ impl State {
     }
 }
 
-/// The result of a run.
+/// What the producers of a benchmark measured.
 #[derive(Debug)]
 pub struct Produced {
     pub tally: RequestStats,
     pub digests: Digests,
     /// The error that ended the run early.
     pub ended_early: Option<Error>,
-    /// With `--rate`: requests that were due and never sent.
+    /// The number of requests that `--rate` scheduled but that were never sent; `None` without `--rate`.
     pub unsent: Option<u64>,
 }
 
 impl ProduceRun {
+    /// Prepares the shared state of the benchmark's producers.
     ///
     /// # Errors
-    /// If the topic's name cannot be part of a path.
+    /// If the topic's name cannot be part of a URL path.
     pub fn new(
         target: &Target<'_>,
         shape: Shape,
@@ -138,7 +139,8 @@ impl ProduceRun {
         }
         workers::join(tasks, &this.schedule).await?;
         // All senders have ended, so this is the only reference.
-        let this = Arc::into_inner(this).ok_or_else(|| Failure::Local("a sender did not end".to_owned()))?;
+        let this = Arc::into_inner(this)
+            .ok_or_else(|| Failure::Local("internal error: a benchmark producer did not stop".to_owned()))?;
         let State { mut tally, digests, ended_early } = this.state.into_inner();
         let now = Instant::now();
         let unsent = this.schedule.unsent(now);
@@ -198,15 +200,15 @@ impl ProduceRun {
     }
 
     /// Returns the partition and first offset of the acknowledged records, if the response has them.
-    fn position(&self, answer: &HttpResponse, partition: usize, records: usize) -> Result<Option<(u32, u64)>, Error> {
-        let not_sent = || unexpected("its offsets are not those of the records that were sent");
+    fn position(&self, response: &HttpResponse, partition: usize, records: usize) -> Result<Option<(u32, u64)>, Error> {
+        let not_sent = || unexpected("the produce response's offsets do not match the records that were sent");
         match self.shape.form() {
             _ if self.acks == AcksName::None => Ok(None),
             // The response only has the last offset of the stream.
             ValueShape::Ndjson => Ok(None),
             ValueShape::Json | ValueShape::Raw => {
                 let Results { results } =
-                    serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
+                    serde_json::from_slice(&response.body).map_err(|error| unexpected(&error.to_string()))?;
                 let first = results.first().ok_or_else(not_sent)?;
                 let partition = first.partition;
                 let base = first.offset;
@@ -218,7 +220,7 @@ impl ProduceRun {
             }
             ValueShape::Batches => {
                 let appended: AppendedBatches =
-                    serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
+                    serde_json::from_slice(&response.body).map_err(|error| unexpected(&error.to_string()))?;
                 let (base, last) = appended.base_offset.zip(appended.last_offset).ok_or_else(not_sent)?;
                 let all_there = base.checked_add(records as u64) == last.checked_add(1);
                 if all_there { Ok(Some((u32::try_from(partition).unwrap_or_default(), base))) } else { Err(not_sent()) }
@@ -227,7 +229,7 @@ impl ProduceRun {
     }
 }
 
-/// The needed fields of a response.
+/// The fields of a produce response that the benchmark reads.
 #[derive(Debug, Deserialize)]
 struct Results {
     results: Vec<RecordOffset>,
@@ -239,7 +241,8 @@ struct RecordOffset {
     offset: u64,
 }
 
-/// Whether the error is temporary.
+/// Whether the error is a timeout, a broken connection, or marked as retryable by the node. A failure to connect does
+/// not count.
 pub fn is_temporary(error: &Error) -> bool {
     match error {
         Error::Problem(problem) => problem.retryable,
@@ -252,13 +255,13 @@ pub fn is_temporary(error: &Error) -> bool {
     }
 }
 
-/// When a produce is answered.
+/// When the server acknowledges records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AcksName {
-    /// When the topic's durability holds
+    /// After the records are stored as the topic's durability setting requires
     All,
-    /// When the leader has written the records
+    /// After the leader has written the records
     Leader,
     /// Without waiting for the write. There are no offsets, so the records are not checked
     None,
@@ -275,7 +278,7 @@ impl From<AcksName> for tidegate_client::Acks {
 }
 
 impl AcksName {
-    /// Returns the query of a produce request.
+    /// Returns the URL query string that selects this `acks` setting in a produce request.
     pub const fn query(self) -> &'static str {
         match self {
             Self::All => "",

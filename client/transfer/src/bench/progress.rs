@@ -1,18 +1,18 @@
-//! A progress line, on terminals only and not with `--quiet`.
+//! Shows the benchmark's progress line on a terminal, unless `--quiet` is set.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 
-/// The line, which is removed when dropped.
+/// The benchmark's progress line on the terminal. Dropping this value erases the line.
 #[derive(Debug)]
 pub struct Progress {
     bar: ProgressBar,
 }
 
 impl Progress {
-    /// Nothing is drawn without a terminal.
+    /// Creates the progress line, which stays hidden if `is_quiet` is set or there is no terminal.
     pub fn new(is_quiet: bool) -> Arc<Self> {
         let target = if is_quiet { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
         let bar = ProgressBar::with_draw_target(None, target);
@@ -35,7 +35,7 @@ impl Progress {
     }
 }
 
-/// Formats the rate in whole records.
+/// Formats the throughput as a whole number of records per second.
 fn rate(state: &ProgressState, out: &mut dyn std::fmt::Write) {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a figure for people, not negative")]
     let rate = state.per_sec() as u64;

@@ -1,9 +1,9 @@
-//! The times of requests, and the end of the run.
+//! Decides when each benchmark request is due, and when the run ends.
 //!
-//! Closed loop: a request is due when the last response has arrived. Open loop: requests are due at fixed times.
-//! Latencies start when a request is due, so a pause of the server shows in all requests that were due in it
-//! (coordinated omission). [`Schedule::unsent`] has the requests that were due and never sent because all connections
-//! were busy.
+//! In a closed loop, a request is due when the previous response arrives. In an open loop, requests are due at fixed
+//! intervals. Latency is measured from the due time, so a server pause affects every request that was due during the
+//! pause. This avoids coordinated omission. [`Schedule::unsent`] returns the requests that were due but never sent
+//! because all connections were busy.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,17 +14,17 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 use crate::signals::StopSignal;
 
-/// Times that the clock thread produces ahead of the requests.
+/// The maximum number of scheduled send times that the timer thread queues while all connections are busy.
 const AHEAD: usize = 1024;
 
-/// Distributes the times of requests to all connections.
+/// Tells the benchmark's connections when to send each request, and when to stop.
 #[derive(Debug)]
 pub struct Schedule {
     start: Instant,
-    /// Requests before this time do not count.
+    /// The end of the warm-up. Earlier requests are not measured.
     pub counts_from: Instant,
     ends: Option<Instant>,
-    /// The number of all requests.
+    /// The maximum number of requests that the benchmark sends.
     requests: u64,
     /// The number of requests that were not started.
     left: AtomicU64,
@@ -35,7 +35,7 @@ pub struct Schedule {
     taken: AtomicU64,
 }
 
-/// A series of requests that were due and never sent.
+/// The requests that `--rate` scheduled but that were never sent, because all connections were busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unsent {
     first: Instant,
@@ -44,7 +44,8 @@ pub struct Unsent {
 }
 
 impl Unsent {
-    /// Returns their due times in at most `groups_max` groups, each with its first time and size.
+    /// Splits the unsent requests into at most `groups_max` groups, and returns each group's first scheduled send time
+    /// and its number of requests.
     pub fn groups(self, groups_max: u64) -> impl Iterator<Item = (Instant, u64)> {
         let size = self.requests.div_ceil(groups_max).max(1);
         (0..self.requests.div_ceil(size)).map(move |group| {
@@ -55,7 +56,8 @@ impl Unsent {
 }
 
 impl Schedule {
-    /// Starts the schedule. With `requests_per_second` it is an open loop.
+    /// Starts the schedule. With `requests_per_second`, requests are due at that fixed rate; without it, a request is
+    /// due as soon as the previous response arrives.
     pub fn start(
         warmup: Duration,
         duration: Option<Duration>,
@@ -88,9 +90,10 @@ impl Schedule {
         })
     }
 
-    /// Waits for the next due time; `None` at the end.
+    /// Waits until the next request is due, and returns its scheduled send time; `None` when the benchmark is over.
     pub async fn next(&self) -> Option<Instant> {
-        // All times are taken. Other connections may still wait for theirs, so the schedule does not end here.
+        // When no requests are left, do not end the schedule: other connections may still be waiting for their due
+        // times.
         if self.is_over()
             || self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
         {
@@ -100,7 +103,7 @@ impl Schedule {
             None => Some(Instant::now()).filter(|now| self.ends.is_none_or(|ends| *now < ends))?,
             Some(due) => {
                 let mut over = self.is_over.subscribe();
-                // The end may come before the next time.
+                // The run may end before the next request is due.
                 tokio::select! {
                     biased;
                     _ = over.wait_for(|is_over| *is_over) => return None,
@@ -120,12 +123,12 @@ impl Schedule {
 
     /// Ends the schedule after a signal.
     pub fn stop(&self, by: StopSignal) {
-        // The first signal counts.
+        // Only the first signal is recorded.
         let _ = self.stopped_by.set(by);
         self.end();
     }
 
-    /// Whether the times are fixed.
+    /// Whether requests are due at a fixed rate.
     pub(crate) const fn is_open_loop(&self) -> bool {
         self.interval.is_some()
     }
@@ -139,8 +142,8 @@ impl Schedule {
         *self.is_over.borrow() || self.ends.is_some_and(|ends| Instant::now() >= ends)
     }
 
-    /// Returns the requests that were due until `now` or the end, and never sent. Times are distributed in order, so
-    /// these are the last ones.
+    /// Returns the requests that were scheduled before `now`, or before the run ended, but were never sent. Requests
+    /// are sent in order, so the unsent ones are always the last in the schedule.
     pub fn unsent(&self, now: Instant) -> Option<Unsent> {
         let interval = self.interval?;
         let taken = self.taken.load(Ordering::Relaxed);
@@ -164,7 +167,8 @@ async fn until(end: Option<Instant>) {
     }
 }
 
-/// Sends each due time when it has come, on its own thread: the runtime's timers have a resolution of a millisecond.
+/// Sends each due time to the channel when that time arrives. Runs on its own thread, because the runtime's timers have
+/// a resolution of only one millisecond.
 fn pace(start: Instant, interval: Duration, due: &mpsc::Sender<Instant>) {
     for n in 0_u64.. {
         let next = start + times(interval, n);

@@ -9,16 +9,17 @@ use tidegate_client::Error;
 
 use super::schedule::Unsent;
 
-/// The largest recorded latency.
+/// The largest latency that the histogram can record.
 const LATENCY_MAX: Duration = Duration::from_secs(600);
 
-/// The number of groups for unsent requests: enough for three digits.
+/// The maximum number of distinct latencies recorded for requests that were scheduled but never sent. This is enough
+/// for the histogram's three significant digits.
 const UNSENT_GROUPS: u64 = 100_000;
 
 /// Counters for one kind of request.
 #[derive(Debug)]
 pub struct RequestStats {
-    /// Only errors count before this time.
+    /// The end of the warm-up. Before this time, only errors are counted.
     counts_from: Instant,
     /// The time of the last counted response.
     last: Instant,
@@ -41,27 +42,29 @@ pub struct Latencies {
     pub max: f64,
 }
 
-/// The counters in a result.
+/// The throughput, latency and error statistics that a benchmark reports for one kind of request.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Counts {
     pub requests: u64,
     pub records: u64,
-    /// Bytes of the bodies with the records.
+    /// The total size of the HTTP bodies that carried the records.
     pub body_bytes: u64,
     pub seconds: f64,
     pub requests_per_second: f64,
     pub records_per_second: f64,
-    /// 10⁶ bytes of bodies.
+    /// Throughput in units of 10⁶ body bytes per second.
     pub megabytes_per_second: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_us: Option<Latencies>,
-    /// Errors by code, including the warm-up.
+    /// The number of errors for each error code, including errors during the warm-up.
     pub errors: BTreeMap<String, u64>,
 }
 
 impl RequestStats {
+    /// Creates empty statistics. `counts_from` is the end of the warm-up.
+    ///
     /// # Errors
-    /// None in practice: the bounds of the histogram are constants.
+    /// None in practice, because the bounds of the histogram are constants.
     pub fn new(counts_from: Instant) -> Result<Self, hdrhistogram::CreationError> {
         let latencies = Histogram::new_with_bounds(1, u64::try_from(LATENCY_MAX.as_nanos()).unwrap_or(u64::MAX), 3)?;
         Ok(Self {
@@ -87,7 +90,8 @@ impl RequestStats {
         self.bytes += bytes;
     }
 
-    /// Adds requests without a response at `now`. Their latencies are at least that long.
+    /// Records the time from `due` to `now` as the latency of requests that got no successful response. This is a lower
+    /// bound on their real latency.
     pub(crate) fn waited(&mut self, due: Instant, now: Instant, requests: u64) {
         if due >= self.counts_from {
             let latency = u64::try_from(now.saturating_duration_since(due).as_nanos()).unwrap_or(u64::MAX);
@@ -95,7 +99,7 @@ impl RequestStats {
         }
     }
 
-    /// Adds requests that were never sent. Each counts as `latencies` latencies.
+    /// Records requests that were never sent. Each request adds `latencies` samples to the histogram.
     pub fn unsent(&mut self, unsent: Unsent, now: Instant, latencies: u64) {
         for (due, requests) in unsent.groups(UNSENT_GROUPS) {
             self.waited(due, now, requests.saturating_mul(latencies));
@@ -107,7 +111,7 @@ impl RequestStats {
         self.latencies.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Adds a record that was received after its due time.
+    /// Records the end-to-end latency of a record that was due at `due` and received at `now`.
     pub fn seen(&mut self, due: Instant, now: Instant, bytes: u64) {
         if due >= self.counts_from {
             self.latency(now.saturating_duration_since(due));
@@ -169,6 +173,6 @@ mod tests {
         assert_eq!((counts.requests, counts.records, counts.body_bytes, counts.records_per_second), (1, 5, 50, 2.5));
         let p50 = counts.latency_us.unwrap().p50;
         assert!((p50 - 2e6).abs() < 2e6 / 500.0, "{p50}");
-        assert_eq!(counts.errors, BTreeMap::from([("no-answer".to_owned(), 1)]));
+        assert_eq!(counts.errors, BTreeMap::from([("no-response".to_owned(), 1)]));
     }
 }

@@ -1,4 +1,4 @@
-//! Waits for the tasks of a run.
+//! Waits for a benchmark's producer and consumer tasks, and stops them when a signal arrives.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use super::schedule::Schedule;
 use crate::failure::Failure;
 use crate::signals::Signals;
 
-/// The time limit for responses after the end of the schedule.
+/// How long to wait for outstanding responses after a signal has stopped the benchmark.
 const AFTER_INTERRUPT: Duration = Duration::from_secs(1);
 
-/// Waits until all tasks have ended. A signal ends the schedule, and tasks that still wait for a response are cancelled
-/// soon after.
+/// Waits until all of the benchmark's tasks have ended. After a stop signal, no new requests are sent, and tasks that
+/// still wait for a response a second later are cancelled.
 ///
 /// # Errors
 /// If a task has panicked, or the system's error if signals cannot be received.
@@ -24,7 +24,7 @@ pub(crate) async fn join(mut tasks: JoinSet<()>, schedule: &Schedule) -> Result<
         let until = patience.unwrap_or_else(Instant::now);
         tokio::select! {
             done = tasks.join_next() => match done {
-                Some(done) => done.map_err(|error| Failure::Local(format!("a worker broke off: {error}")))?,
+                Some(done) => done.map_err(|error| Failure::Local(format!("a benchmark task failed: {error}")))?,
                 None => return Ok(()),
             },
             stop = signals.next(), if patience.is_none() => {

@@ -1,4 +1,4 @@
-//! Advice for a call that a node has refused because of its credential or its rights.
+//! Builds advice for requests that a node rejected because of an invalid credential or a missing permission.
 
 use serde_json::Value;
 use tidegate_client::Problem;
@@ -6,11 +6,11 @@ use tidegate_client::security::Caller;
 
 use crate::terminal::screen::visible;
 
-/// What to do after a 401. `source` is the flag or variable that has the credential, if one has it.
+/// Returns advice for a 401 response. `source` is the flag or variable that supplied the credential, if any.
 pub fn unauthenticated(problem: &Problem, source: Option<&str>) -> String {
     match (problem.extras.get("reason").and_then(Value::as_str), source) {
         (_, Some(source)) => {
-            format!("the credential comes from {source}; without it, commands use the one of `tidegate login`")
+            format!("the credential comes from {source}; without it, commands use the token from `tidegate login`")
         }
         (Some("missing"), None) => {
             "log in with `tidegate login`, or give a token: --token or TIDEGATE_TOKEN".to_owned()
@@ -19,7 +19,7 @@ pub fn unauthenticated(problem: &Problem, source: Option<&str>) -> String {
     }
 }
 
-/// What to do after a 403 for `caller`.
+/// Returns advice for a 403 response to `caller`.
 pub fn forbidden(problem: &Problem, caller: Option<&Caller>) -> String {
     let field = |name: &str| problem.extras.get(name).and_then(Value::as_str);
     let resource = match field("resource_type") {
@@ -39,7 +39,7 @@ pub fn forbidden(problem: &Problem, caller: Option<&Caller>) -> String {
     }
 }
 
-/// The text as one word of a shell.
+/// Quotes `text` as a single shell word.
 fn quoted(text: &str) -> String {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-:@/=,".contains(&byte));
     if is_plain { text.to_owned() } else { format!("'{}'", visible(text.as_bytes()).replace('\'', r"'\''")) }

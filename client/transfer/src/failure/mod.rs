@@ -1,4 +1,4 @@
-//! Why a command failed: its exit code, a message for people, and a problem object for programs.
+//! Defines the errors of commands, and converts them to an exit code, a message and a machine-readable problem object.
 
 pub mod advice;
 
@@ -10,30 +10,30 @@ use crate::syntax::setting::differences;
 use crate::terminal::screen::visible;
 use crate::terminal::table::OutputStyle;
 
-/// Why a command failed. Texts are sentences for people.
+/// Why a command failed. The strings are human-readable messages.
 #[derive(Debug)]
 pub enum Failure {
-    /// A call to the node failed.
+    /// A request to the node failed.
     Client(Error),
-    /// As `Client`, with advice.
+    /// A request to the node failed, and the string tells the user what to do.
     Advised(Error, String),
     /// An operation on this machine failed.
     Local(String),
-    /// The arguments contradict each other, or do not fit what they name.
+    /// The arguments contradict each other, or are invalid for the resource that they refer to.
     Usage(String),
     /// Something that the arguments name does not exist.
     NotFound(String),
-    /// The expected state was not reached in time.
+    /// The command timed out waiting for the cluster to reach the state that it needs.
     TooLate(String),
     /// Nothing was done, because the command needs `--yes`.
     Unconfirmed(String),
-    /// The command succeeded and found a problem, which its result describes.
+    /// A check, such as `cluster health`, ran and found a problem. The command's output describes the problem.
     CheckFailed,
-    /// Ctrl-C.
+    /// The user pressed Ctrl-C.
     Interrupted,
-    /// Another signal, by number.
+    /// A signal other than Ctrl-C stopped the command. The value is the signal's number.
     Signalled(u8),
-    /// The reader of the output has closed it.
+    /// The program that reads standard output has closed the pipe, as `head` does.
     OutputClosed,
 }
 
@@ -53,14 +53,15 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-/// The client's code for a response that no Tidegate node wrote, but perhaps a proxy before it.
-const FOREIGN: &str = "foreign-answer";
-/// The node's code for an unknown route. It is an older node; nothing that the arguments name is missing.
+/// The client's error code for a response that came from something other than a Tidegate node, such as a proxy.
+const FOREIGN: &str = "foreign-response";
+/// The error code for an unknown API path. It suggests a node with an older release, not a missing resource.
 pub const UNKNOWN_CALL: &str = "route-not-found";
 /// The node's code for an unknown key of a config.
 const UNKNOWN_CONFIG: &str = "unknown-config";
 
-/// Whether the response probably comes from something other than a Tidegate node.
+/// Whether the response probably comes from something other than a Tidegate node: it is not HTTP, has invalid content,
+/// or is an error without a problem object.
 pub fn is_foreign(error: &Error) -> bool {
     match error {
         Error::BadResponse { .. } => true,
@@ -104,7 +105,7 @@ impl Failure {
         }
     }
 
-    /// The message for people, if there is one. It begins with `error`, the word "error:" with or without colour.
+    /// Returns the human-readable message, if there is one. `error` is its prefix: "error:", with or without colour.
     pub fn sentence(&self, error: &str) -> Option<String> {
         match self {
             Self::Client(cause) => Some(format!("{error} {}", client_sentence(cause))),
@@ -117,7 +118,7 @@ impl Failure {
         }
     }
 
-    /// The problem object for programs, if there is one.
+    /// Returns the error as a JSON problem object, for machine-readable output; `None` if there is nothing to report.
     pub fn problem(&self) -> Option<Value> {
         let local = |code: &str, title: &str, detail: &str| {
             Some(json!({"code": code, "title": title, "detail": detail, "retryable": false, "side_effects": "none"}))
@@ -132,27 +133,27 @@ impl Failure {
             Self::Local(reason) => local("failed", "Failed", reason),
             Self::Usage(reason) => local("usage", "Wrong arguments", reason),
             Self::NotFound(reason) => local("not-found", "Not found", reason),
-            Self::TooLate(reason) => local("too-late", "Not in time", reason),
+            Self::TooLate(reason) => local("too-late", "Timed out", reason),
             Self::Unconfirmed(reason) => local("not-confirmed", "Not confirmed", reason),
             Self::CheckFailed | Self::Interrupted | Self::Signalled(_) | Self::OutputClosed => None,
         }
     }
 }
 
-/// Text from the node may contain control characters.
+/// Escapes control characters, which text from the node may contain.
 fn safe(text: &str) -> String {
     visible(text.as_bytes())
 }
 
 fn client_sentence(error: &Error) -> String {
-    // The node logs only its own failures.
+    // Mention the node's log only for server errors, because the node does not log client errors.
     let is_of_node = |problem: &&tidegate_client::Problem| problem.status.is_some_and(|status| status >= 500);
     let id = error.problem().filter(is_of_node).and_then(|problem| problem.request_id.as_ref());
     let id = id.map(|id| format!("\n  the node's log has details under request id {}", safe(id)));
     format!("{}{}{}{}", safe(&error.to_string()), about(error), details(error), id.unwrap_or_default())
 }
 
-/// The topic and partition in the problem's fields, if its detail does not name them.
+/// Returns text that names the topic and partition that an error concerns, unless its message already names them.
 fn about(error: &Error) -> String {
     let Some(problem) = error.problem() else { return String::new() };
     let topic =
@@ -165,13 +166,13 @@ fn about(error: &Error) -> String {
     }
 }
 
-/// The problem's lists: broken rules, one on each line, and differences as a table.
+/// Formats the lists in an error response: validation errors one per line, and differing settings as a table.
 fn details(error: &Error) -> String {
     let Some(problem) = error.problem() else { return String::new() };
     let mut text = String::new();
     for item in problem.extras.get("errors").and_then(Value::as_array).into_iter().flatten() {
         let field = |name: &str| item.get(name).and_then(Value::as_str).unwrap_or_default();
-        // A problem with a single rule has the rule's text as its detail.
+        // A single validation error is already the problem's detail, so do not repeat it.
         if field("detail") != problem.detail {
             text.push_str(&format!("\n  {}: {}", safe(field("pointer")), safe(field("detail"))));
         }
@@ -226,7 +227,7 @@ mod tests {
         }
     }
 
-    /// The message for people has the broken rules, too.
+    /// The human-readable message includes the validation errors.
     #[test]
     fn broken_rules() {
         let json = r#"{"status":500,"code":"validation-failed","detail":"bad","request_id":"r7","topic":"orders","partition":3,

@@ -1,4 +1,4 @@
-//! The records that `produce` sends: one record from the flags, or chunks of an input that a thread reads.
+//! Supplies the records that `produce` sends: either one record defined by flags, or chunks from the input thread.
 
 use tidegate_client::NewRecord;
 
@@ -9,7 +9,7 @@ use crate::record::split::InputError;
 #[derive(Debug)]
 pub enum Input {
     Chunks(Chunks),
-    /// One record from the flags.
+    /// A single record that the command-line flags define, so that no input is read.
     Only(Option<Box<NewRecord>>),
 }
 

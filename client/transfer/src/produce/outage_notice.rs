@@ -1,23 +1,23 @@
-//! Detects when the node stops answering the producer, and when it answers again.
+//! Detects when the node stops responding to the producer, and when it responds again.
 
 use std::time::Duration;
 
 use tidegate_client::ProducerMetrics;
 
-/// A shorter silence is no outage.
+/// How long the node must be unresponsive before an outage is reported.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// A change that the user should see.
+/// The start or the end of a node outage, which `produce` reports to the user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Notice {
     Started,
     Ended,
 }
 
-/// The state of the last check. It compares the producer's counters.
+/// Detects outages by comparing the producer's counters between checks.
 #[derive(Debug, Default)]
 pub(super) struct OutageNotice {
-    /// Acknowledged batches and answered requests at the last answer.
+    /// The counts of acknowledged batches and completed requests when the node last responded.
     batches: u64,
     requests: u64,
     last_answer: Duration,
@@ -32,7 +32,7 @@ impl OutageNotice {
             self.batches = metrics.batches;
             self.requests = metrics.requests;
             self.last_answer = now;
-            // Requests in flight have no answer yet.
+            // Requests in flight have no response yet.
             self.requests -= u64::try_from(metrics.requests_in_flight).unwrap_or(u64::MAX).min(self.requests);
             return (is_answered && std::mem::take(&mut self.is_reported)).then_some(Notice::Ended);
         }
@@ -58,9 +58,9 @@ mod tests {
         };
         assert_eq!(check(100, 0, 0, 0), None, "no request");
         assert_eq!(check(101, 1, 0, 1), None);
-        assert_eq!(check(102, 4, 3, 1), None, "answers");
+        assert_eq!(check(102, 4, 3, 1), None, "responses");
         assert_eq!(check(103, 4, 3, 1), None);
-        assert_eq!(check(104, 6, 3, 0), Some(Notice::Started), "requests without an answer");
+        assert_eq!(check(104, 6, 3, 0), Some(Notice::Started), "requests without a response");
         assert_eq!(check(110, 20, 3, 0), None);
         assert_eq!(check(111, 21, 4, 0), Some(Notice::Ended));
         assert_eq!(check(200, 21, 4, 0), None);

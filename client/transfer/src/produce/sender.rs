@@ -1,8 +1,9 @@
-//! The client's producer, configured so that the report can be exact: no duplicates, and no record of a partition after
-//! a failed one.
+//! Configures the client's producer so that `produce` can report exactly what was written: it writes no duplicates, and
+//! stops writing to a partition after a record fails.
 //!
-//! With `--acks all` batches have sequences, so a batch without an answer can be sent again. Otherwise it is not
-//! repeated. Each partition has one request in flight; nothing is written behind a batch whose outcome is unknown.
+//! With `--acks all`, batches have sequence numbers, so a batch that gets no response can be retried safely. With other
+//! settings, such a batch is not retried. Each partition has at most one request in flight, so nothing is written after
+//! a batch whose outcome is unknown.
 
 use std::time::Duration;
 
@@ -12,12 +13,13 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::failure::Failure;
 
-/// Bytes of records in the producer's buffer: enough for many partitions, and little enough to send after Ctrl-C.
+/// The size of the producer's buffer: large enough for many partitions, and small enough to flush after Ctrl-C.
 const BUFFER_BYTES: usize = 8 << 20;
-/// The time limit of a request without `--timeout`.
+/// The timeout for a request without `--timeout`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A producer on its own runtime. [`Sender::abort`] ends it early; each delivery then says whether its record was sent.
+/// A producer that runs on its own async runtime, so that [`Sender::abort`] can stop it at once. Each pending record's
+/// result then says whether the record was sent.
 #[derive(Debug)]
 pub struct Sender {
     pub producer: Producer,
@@ -65,7 +67,7 @@ impl Sender {
         })
     }
 
-    /// Stops the producer at once. All its deliveries end.
+    /// Stops the producer immediately. Every record that is waiting for an acknowledgement then gets its result.
     pub fn abort(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -80,7 +82,7 @@ impl Drop for Sender {
     }
 }
 
-/// What the flags of `produce` say about sending.
+/// The `produce` flags that configure the producer.
 #[derive(Debug, Clone, Copy)]
 pub struct SendOptions {
     pub acks: Acks,

@@ -1,8 +1,8 @@
-//! Sends the input's records and processes their deliveries in line order, until the input ends, a record fails or a
-//! signal arrives.
+//! Sends the input's records and processes their delivery results in line order, until the input ends, a record fails
+//! or a stop signal arrives.
 //!
-//! Records that the producer has taken are always sent, and their deliveries counted. After a signal this takes at most
-//! [`STOP_TIMEOUT`].
+//! The records already in the producer's buffer are then still sent, and their results counted. After a signal, the
+//! wait for them is limited to [`STOP_TIMEOUT`].
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -27,35 +27,35 @@ use crate::signals::{Signals, StopSignal};
 use crate::syntax::time::took;
 use crate::terminal::output::Output;
 
-/// No more input is read while so many deliveries are pending. One slow delivery holds up those behind it, which may be
-/// complete.
+/// The maximum number of sent records whose results have not been processed. Reading the input pauses at this limit.
+/// Results are processed in input order, so one slow record also holds up the records after it.
 const PENDING_MAX: usize = 200_000;
-/// The time for acknowledgements after a signal.
+/// How long to wait for acknowledgements after a signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// A note explains the wait if it takes longer than this.
+/// How long `produce` waits for acknowledgements after a signal before it tells the user why it has not exited.
 const STOP_NOTE_AFTER: Duration = Duration::from_secs(1);
-/// The time that the producer has to end its deliveries after it was aborted.
+/// How long to wait for pending deliveries to resolve after the producer is aborted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval of checks whether the node answers.
+/// How often to check whether the node is responding.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The line at which a record begins, and the result of its delivery.
+/// The result of sending one record, and the input line at which the record begins.
 struct DeliveryResult {
     line: u64,
     result: Result<RecordPosition, ProducerError>,
 }
 
-/// The line at which a record begins, and its delivery.
+/// A record that is waiting for its acknowledgement, and the input line at which it begins.
 #[derive(Debug)]
 struct PendingDelivery {
     line: u64,
     delivery: Delivery,
 }
 
-/// How the position of each acknowledged record is written.
+/// How the partition and offset of each acknowledged record are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PositionFormat {
-    /// Not at all.
+    /// The partitions and offsets of acknowledged records are not printed.
     None,
     Text,
     Json,
@@ -68,17 +68,17 @@ pub struct Transfer<'s> {
     progress: Progress,
     format: PositionFormat,
     deliveries: DeliveryReport,
-    /// In line order.
+    /// The sent records whose results have not been processed yet, in input order.
     pending: VecDeque<PendingDelivery>,
-    /// The line feeds that were read.
+    /// The number of line feeds read from the input so far.
     line_feeds: u64,
-    /// The first line on which unsent records can begin; `None` if there are none.
+    /// The first input line that may contain a record that was not sent; `None` if all records were sent.
     unsent_line: Option<u64>,
-    /// Positions that are not yet written.
+    /// Buffered output: the partitions and offsets of acknowledged records that have not been printed yet.
     positions: String,
-    /// Why positions cannot be written any more.
+    /// The error that stopped the printing of the acknowledged records' partitions and offsets.
     output_error: Option<String>,
-    /// The first failure in line order.
+    /// The error of the first record in the input that failed to be written.
     failed: Option<ProducerError>,
     outage: OutageNotice,
     check: Interval,
@@ -107,7 +107,7 @@ impl<'s> Transfer<'s> {
         }
     }
 
-    /// Sends the input and waits for all deliveries.
+    /// Sends the input's records, and waits until each is acknowledged or has failed.
     pub fn run<'a>(&'a mut self, input: Input, signals: &'a mut Signals) -> LocalBoxFuture<'a, End> {
         Box::pin(async move {
             let end = self.send_all(input, signals).await;
@@ -117,7 +117,7 @@ impl<'s> Transfer<'s> {
         })
     }
 
-    /// The counted deliveries, and the first failure in line order.
+    /// Returns the counts of written and failed records, and the error of the first failed record in the input.
     pub fn into_result(self) -> (DeliveryReport, Option<ProducerError>) {
         (self.deliveries, self.failed)
     }
@@ -163,7 +163,8 @@ impl<'s> Transfer<'s> {
             if let Some(partition) = record.partition.filter(|partition| *partition >= partition_count) {
                 let last = partition_count - 1;
                 let reason = format!(
-                    "the record names partition {partition}, and the topic has 0 to {last}; --repartition ignores the record's partition"
+                    "the record names partition {partition}, but the topic has only partitions 0 to {last}; \
+                     --repartition ignores the record's partition"
                 );
                 return Err(End::BadInput(InputError::new(line, reason)));
             }
@@ -228,7 +229,7 @@ impl<'s> Transfer<'s> {
                 End::Failed
             }
             End::Complete if self.failed.is_some() => End::Failed,
-            // A failed record comes before the line that cannot be read.
+            // Report the failed record instead, because it comes earlier in the input than the unreadable line.
             End::BadInput(_)
                 if self.failed.as_ref().is_some_and(|error| !matches!(error, ProducerError::Closed { .. })) =>
             {
@@ -239,7 +240,7 @@ impl<'s> Transfer<'s> {
         }
     }
 
-    /// Stops waiting. Records that were not sent are counted as failed, those in requests as uncertain.
+    /// Aborts the producer. Unsent records are counted as failed, and records in flight as possibly written.
     async fn abort(&mut self) {
         self.sender.abort();
         let remaining = async {
@@ -254,7 +255,7 @@ impl<'s> Transfer<'s> {
         }
     }
 
-    /// Counts a delivery, and those behind it that are complete, too.
+    /// Adds one record's result to the report, along with the results that are ready for the records directly after it.
     fn record(&mut self, delivered: DeliveryResult) {
         let mut next = Some(delivered);
         while let Some(DeliveryResult { line, result }) = next {
@@ -285,7 +286,8 @@ impl<'s> Transfer<'s> {
         self.positions.push_str(&text);
     }
 
-    /// Writes the gathered positions. If the reader has closed the output, records are still sent.
+    /// Prints the buffered partitions and offsets of acknowledged records. If standard output has been closed,
+    /// `produce` still continues to send records.
     fn write_positions(&mut self) {
         if self.positions.is_empty() {
             return;
@@ -323,7 +325,7 @@ impl<'s> Transfer<'s> {
     }
 }
 
-/// Waits until `at`, or for ever if there is no time.
+/// Waits until `at`, or forever if `at` is `None`.
 async fn until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,
@@ -331,7 +333,8 @@ async fn until(at: Option<Instant>) {
     }
 }
 
-/// Waits for the first pending delivery and removes it. Without one, it waits for ever.
+/// Waits for the result of the oldest pending record, and removes it from `pending`. Never returns if `pending` is
+/// empty.
 async fn first(pending: &mut VecDeque<PendingDelivery>) -> DeliveryResult {
     let Some(PendingDelivery { line, delivery }) = pending.front_mut() else { return std::future::pending().await };
     let result = DeliveryResult { line: *line, result: delivery.await };
@@ -344,7 +347,7 @@ async fn first(pending: &mut VecDeque<PendingDelivery>) -> DeliveryResult {
 pub enum End {
     /// The whole input was sent.
     Complete,
-    /// The input cannot be read from this line on.
+    /// The input could not be read or parsed. The error contains the line number.
     BadInput(InputError),
     /// The producer refused the record that begins at this line.
     NotTaken(u64, ProducerError),
@@ -352,7 +355,7 @@ pub enum End {
     Failed,
     /// A signal arrived.
     Stopped(StopSignal),
-    /// The positions cannot be written; the reason.
+    /// The partitions and offsets of acknowledged records could not be printed, for the given reason.
     OutputFailed(String),
 }
 

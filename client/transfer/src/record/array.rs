@@ -1,4 +1,5 @@
-//! Splits a JSON array, or JSON values one after the other, while they are read. Memory holds one element at a time.
+//! Splits a JSON array, or a sequence of JSON values, into elements as it is read. Only one element is in memory at a
+//! time.
 
 use std::io::BufRead;
 
@@ -7,14 +8,14 @@ use super::split::{InputError, fill, too_long};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Expected {
     Begin,
-    /// An element or the closing bracket.
+    /// After the opening bracket, the parser expects the first element or the closing bracket.
     FirstOrEnd,
     Element,
-    /// White space only.
+    /// After the end of the array, only white space may follow.
     Nothing,
 }
 
-/// The context of a byte within an element.
+/// Whether the current byte of a JSON element is inside or outside a string.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum LexerState {
     #[default]
@@ -23,7 +24,7 @@ enum LexerState {
     Escape,
 }
 
-/// Follows texts and brackets.
+/// Tracks strings and bracket depth, to find where a JSON element ends.
 #[derive(Debug, Default)]
 struct Nesting {
     within: LexerState,
@@ -57,7 +58,7 @@ impl Nesting {
 #[derive(Debug)]
 pub(crate) struct Elements<R> {
     input: R,
-    /// Whether the input has any number of values, of which arrays stand for their elements.
+    /// Whether the input is a sequence of values rather than one array. Arrays in the sequence are also split.
     is_many: bool,
     element_bytes_max: usize,
     expected: Expected,
@@ -70,7 +71,7 @@ impl<R: BufRead> Elements<R> {
         Self { input, is_many: false, element_bytes_max, expected: Expected::Begin, line: 1 }
     }
 
-    /// Splits `input` into its values, and arrays into their elements.
+    /// Creates a splitter for a sequence of JSON values. Each element of a top-level array counts as a separate value.
     pub(crate) fn of_values(input: R, element_bytes_max: usize) -> Self {
         Self { is_many: true, ..Self::new(input, element_bytes_max) }
     }
@@ -85,9 +86,11 @@ impl<R: BufRead> Elements<R> {
                     Expected::Nothing => Ok(None),
                     Expected::Begin if self.is_many => Ok(None),
                     Expected::Begin => {
-                        Err(self.refuse("it is empty; a JSON array is expected, such as [{\"value\":1}]"))
+                        Err(self.refuse("the input is empty; a JSON array is expected, such as [{\"value\":1}]"))
                     }
-                    Expected::FirstOrEnd | Expected::Element => Err(self.refuse("it ends in the middle of the array")),
+                    Expected::FirstOrEnd | Expected::Element => {
+                        Err(self.refuse("the JSON input ends in the middle of the array"))
+                    }
                 };
             };
             match (self.expected, byte) {
@@ -110,14 +113,14 @@ impl<R: BufRead> Elements<R> {
                     self.expected = self.after_array();
                 }
                 (Expected::FirstOrEnd | Expected::Element, b',' | b']') => {
-                    return Err(self.refuse("an element is missing here"));
+                    return Err(self.refuse("an element is missing here in the JSON array"));
                 }
                 (Expected::FirstOrEnd | Expected::Element, _) => {
                     let line = self.line;
                     self.element(element, false)?;
                     return Ok(Some(line));
                 }
-                (Expected::Nothing, _) => return Err(self.refuse("something stands after the end of the array")),
+                (Expected::Nothing, _) => return Err(self.refuse("unexpected text after the end of the array")),
             }
         }
     }
@@ -142,8 +145,8 @@ impl<R: BufRead> Elements<R> {
         if self.is_many { Expected::Begin } else { Expected::Nothing }
     }
 
-    /// Reads an element, and consumes the comma or bracket behind it. A value that `is_alone` ends with its last byte,
-    /// or before a space.
+    /// Reads an element, and consumes the comma or bracket after it. A value outside an array (`is_alone`) has no such
+    /// delimiter, and ends at its closing character or at white space.
     fn element(&mut self, element: &mut Vec<u8>, is_alone: bool) -> Result<(), InputError> {
         let line = self.line;
         let mut nesting = Nesting::default();
@@ -154,7 +157,7 @@ impl<R: BufRead> Elements<R> {
                 return if is_whole {
                     Ok(())
                 } else {
-                    Err(InputError::new(line, "it ends in the middle of this element"))
+                    Err(InputError::new(line, "the JSON input ends in the middle of this element"))
                 };
             }
             // The end of the element, and the byte that ends it.
@@ -162,7 +165,7 @@ impl<R: BufRead> Elements<R> {
             for (at, byte) in buffer.iter().enumerate() {
                 let is_end =
                     if is_alone { matches!(byte, b' ' | b'\t' | b'\r' | b'\n') } else { matches!(byte, b',' | b']') };
-                // JSON has no line feed in a text, so the line was cut off there. The next one is not affected.
+                // A JSON string cannot contain a line feed, so this line was truncated. The next line is unaffected.
                 let is_cut = is_alone && *byte == b'\n' && nesting.within != LexerState::Words;
                 if is_cut || is_end && nesting.is_outside() {
                     end = Some((at, *byte));

@@ -10,17 +10,18 @@ use tidegate_types::SideEffects;
 use crate::syntax::time::took;
 use crate::terminal::numbers::{count, records};
 
-/// Partitions that a summary for people lists.
+/// The maximum number of partitions listed in the human-readable summary.
 const PARTITIONS_LISTED: usize = 8;
 
-/// The position of a written record.
+/// Where a produced record was written, and its timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Position {
     pub partition: u32,
-    /// `None` without acknowledgements, or if the node knows a duplicate but not its offset.
+    /// The record's offset; `None` with `--acks none`, or if the node detected a duplicate but does not know its
+    /// offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
-    /// Milliseconds since 1970.
+    /// The record's timestamp, in milliseconds since 1970.
     pub timestamp: i64,
 }
 
@@ -29,31 +30,31 @@ pub struct Position {
 pub(crate) struct PartitionSummary {
     partition: u32,
     records: u64,
-    /// The smallest and largest offset; absent without acknowledgements.
+    /// The lowest and highest offset written to the partition; absent with `--acks none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     first_offset: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_offset: Option<u64>,
 }
 
-/// The summary for programs.
+/// The summary that `produce` prints in machine-readable output formats.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Summary<'t> {
     topic: &'t str,
-    /// Written records.
+    /// The number of records written.
     records: u64,
-    /// Records that may be written.
+    /// The number of records that may or may not have been written.
     uncertain_records: u64,
-    /// Records that were sent and not written.
+    /// The number of records that were sent but are known not to have been written.
     failed_records: u64,
-    /// All records up to this line are written; absent if there is no such line.
+    /// The last input line up to which every record was written; absent if there is no such line.
     #[serde(skip_serializing_if = "Option::is_none")]
     unbroken_to_line: Option<u64>,
     elapsed_ms: u64,
     partitions: Vec<PartitionSummary>,
 }
 
-/// The counters. Deliveries are added in line order.
+/// Counts the records that `produce` wrote or failed to write. Results must be added in input order.
 #[derive(Debug, Default)]
 pub struct DeliveryReport {
     partitions: BTreeMap<u32, PartitionSummary>,
@@ -61,16 +62,16 @@ pub struct DeliveryReport {
     uncertain: u64,
     failed: u64,
     unbroken_to_line: Option<u64>,
-    /// The line behind it, if only some of its records are written.
+    /// The first input line with a record that was not written, if earlier records on the same line were written.
     partial_line: Option<u64>,
-    /// Written records behind the first one that failed.
+    /// The number of records written after the first failed record.
     written_after_failure: u64,
     first_failed_line: Option<u64>,
 }
 
 impl DeliveryReport {
-    /// Notes that `line` has, or may have, a record that is not written. Records before it on the same line do not
-    /// complete the line.
+    /// Notes that a record on `line` was not written, or may not have been. The line then counts as incomplete, even if
+    /// its earlier records were written.
     pub fn breaks(&mut self, line: u64) {
         if self.unbroken_to_line == Some(line) {
             self.partial_line = Some(line);
@@ -119,7 +120,7 @@ impl DeliveryReport {
         self.acknowledged > 0 || self.uncertain > 0
     }
 
-    /// The line of the first record that failed or is uncertain.
+    /// The input line of the first record that failed or whose outcome is unknown.
     pub const fn first_failed_line(&self) -> Option<u64> {
         self.first_failed_line
     }
@@ -136,7 +137,8 @@ impl DeliveryReport {
         }
     }
 
-    /// The summary for people: `12,345 records in 0.8 s; partition 0: 3,080, 1: 9,265`.
+    /// Returns the human-readable summary, with the record count of each partition, such as
+    /// `12,345 records in 0.8 s; partitions 0: 3,080, 1: 9,265`.
     pub fn sentence(&self, elapsed: Duration) -> String {
         let mut text = format!("{} in {}", records(self.acknowledged), took(elapsed));
         let parts: Vec<_> = self
@@ -163,7 +165,10 @@ impl DeliveryReport {
             (all, None) => format!("{} written, but not the first one", are(all)),
         };
         if self.uncertain > 0 {
-            text.push_str(&format!("; {} more may be written, because there was no response", count(self.uncertain)));
+            text.push_str(&format!(
+                "; {} more may have been written, because there was no response",
+                count(self.uncertain)
+            ));
         }
         if self.failed > 0 {
             text.push_str(&format!("; {} not written", are(self.failed)));
@@ -171,7 +176,7 @@ impl DeliveryReport {
         text
     }
 
-    /// The lines of the written records: `all up to line 5, some of line 6, and 2 after it`.
+    /// Describes which input lines were written, such as `all up to line 5, some of line 6, and 2 after it`.
     fn places(&self) -> String {
         let all = self.unbroken_to_line.map(|line| format!("all up to line {}", count(line)));
         let some = self.partial_line.map(|line| format!("some of line {}", count(line)));
@@ -183,16 +188,16 @@ impl DeliveryReport {
         }
     }
 
-    /// The flag that continues behind the written records, and which records it would send again. `None` if it would
-    /// begin at the start.
+    /// Returns advice on resuming with `--from-line`, including which records would be sent twice. Returns `None` if
+    /// the input would have to be resent from the start.
     pub fn resume(&self) -> Option<String> {
         let flag = format!("--from-line {}", self.unbroken_to_line?.saturating_add(1));
         Some(match (self.written_after_failure > 0 || self.partial_line.is_some(), self.uncertain > 0) {
             (false, false) => format!("continue with {flag}"),
-            (false, true) => format!("{flag} continues, and sends again records that may be written"),
-            (true, false) => format!("{flag} continues, and sends again records that were written from that line on"),
+            (false, true) => format!("{flag} continues, but resends records that may have been written"),
+            (true, false) => format!("{flag} continues, but resends records that were written from that line on"),
             (true, true) => {
-                format!("{flag} continues, and sends again records that were or may be written from that line on")
+                format!("{flag} continues, but resends records that were or may have been written from that line on")
             }
         })
     }
@@ -251,13 +256,13 @@ mod tests {
         report.failed(6, SideEffects::Possible);
         assert_eq!(
             report.resume().as_deref(),
-            Some("--from-line 6 continues, and sends again records that may be written")
+            Some("--from-line 6 continues, but resends records that may have been written")
         );
         report.acknowledged(7, &at(1, 7));
         report.failed(8, SideEffects::None);
         assert_eq!(
             report.account(),
-            "4 records are written: all up to line 5, and 1 after it; 1 more may be written, because there was no response; 1 record is not written"
+            "4 records are written: all up to line 5, and 1 after it; 1 more may have been written, because there was no response; 1 record is not written"
         );
         assert_eq!(report.first_failed_line(), Some(6));
         let json = serde_json::to_value(report.summary("t", Duration::ZERO)).unwrap();
@@ -286,7 +291,7 @@ mod tests {
             later.account(),
             "4 records are written: all up to line 3, some of line 4, and 1 after it; 1 record is not written"
         );
-        let resume = "--from-line 4 continues, and sends again records that were written from that line on";
+        let resume = "--from-line 4 continues, but resends records that were written from that line on";
         assert_eq!(later.resume().as_deref(), Some(resume));
         let mut whole = written(&[1, 1]);
         whole.breaks(2);

@@ -1,6 +1,8 @@
-//! Reads input on its own thread, because reading standard input blocks. It reads a bounded amount ahead of the sender.
+//! Reads input on a separate thread, because reading standard input blocks. The thread stays a bounded amount ahead of
+//! the sender.
 //!
-//! Records are sent on before the thread waits for more input: a typed line at once, a file's lines in chunks.
+//! The thread hands over its records before it waits for more input. A typed line is therefore sent immediately, while
+//! a file is sent in chunks.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -14,22 +16,23 @@ use tokio::sync::mpsc;
 use super::input::{self, InputFormat, Numbered, RecordOverrides, SizeLimit};
 use super::split::InputError;
 
-/// The size of a read, and so of a chunk. A larger record is a chunk of its own.
+/// The number of input bytes read at a time. The records from one read go to the producer together, as a chunk; a
+/// larger record gets its own chunk.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The largest number of chunks that wait for the sender.
+/// How many chunks (groups of parsed records) the input thread can queue for the producer before it blocks.
 const CHUNKS_WAITING: usize = 4;
 
 #[derive(Debug, Default)]
 pub struct Chunk {
-    /// The records with their lines.
+    /// The parsed records, each with its line number in the input.
     pub records: Vec<Numbered>,
-    /// The bytes of input that were read for these records.
+    /// The number of input bytes that were read for these records.
     pub bytes: u64,
-    /// The line feeds in these bytes.
+    /// The number of line feeds in the input that was read for these records.
     pub(crate) line_feeds: u64,
 }
 
-/// Chunks, and a final error if there was one.
+/// The channel on which the input thread delivers groups of parsed records. An error is always the last item.
 pub type Chunks = mpsc::Receiver<Result<Chunk, InputError>>;
 
 #[derive(Debug)]
@@ -64,7 +67,8 @@ impl Source {
     }
 }
 
-/// Starts to read from line `from_line` on. The thread ends after the receiver is dropped.
+/// Starts a thread that parses the input from line `from_line` on. The thread ends when the returned receiver is
+/// dropped.
 pub fn start(
     source: Source,
     form: InputFormat,
@@ -113,7 +117,8 @@ fn send_chunk(chunk: &RefCell<Chunk>, sender: &Sender) -> Result<(), std::io::Er
     sender.blocking_send(Ok(full)).map_err(|_| std::io::Error::other("nobody listens"))
 }
 
-/// Sends the gathered records before each read, and reports the end of the input only once.
+/// Wraps the input so that the records parsed so far go to the producer before each read, because a read may block. It
+/// never reads again after the end of the input.
 struct SendBeforeRead<'s, R> {
     input: R,
     /// Whether the input has reported its end. A terminal must not be read again after Ctrl-D: the read would wait for
@@ -170,7 +175,7 @@ mod tests {
         assert!(chunks.blocking_recv().is_none());
     }
 
-    /// The first end of the input counts in every format. A terminal reports Ctrl-D only once.
+    /// Every format stops at the first end-of-file, because a terminal reports Ctrl-D only once.
     #[test]
     fn first_end() {
         struct Typed(Vec<&'static [u8]>);

@@ -1,4 +1,4 @@
-//! Parses the input's records in each format, and adds what the flags say.
+//! Parses records in each input format, and applies flags such as `--key` and `--partition` to them.
 //!
 //! A line ends with LF or CR LF, and neither is part of a value. To keep every byte, use [`InputFormat::Raw`], record
 //! objects, or a template whose records do not end with a line feed.
@@ -18,24 +18,24 @@ use super::values::each_value;
 use super::{object, plain_value};
 use crate::syntax::schedule::Schedule;
 
-/// The form of the input.
+/// The format of the input that `produce` reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InputFormat {
-    /// Each line is a value.
+    /// Each line is the value of one record.
     Lines,
-    /// Each record matches a template.
+    /// Each record is parsed with a `--format` template, such as `%k,%v` for a key and a value.
     Template(Scan),
-    /// Each line is a record object.
+    /// Each line is a JSON object with the fields of one record, such as `key` and `value`.
     Objects,
-    /// A JSON array of record objects.
+    /// A JSON array of objects, each with the fields of one record.
     Array,
-    /// JSON values one after the other, or in arrays.
+    /// A sequence or an array of JSON values, each of which becomes the value of one record.
     JsonValues(ColumnMapping),
     /// CSV with a header line.
     Csv {
         /// The columns that become key, headers or timestamp.
         mapping: ColumnMapping,
-        /// The delimiter of fields; `None` if the header row shows it.
+        /// The field delimiter; `None` to detect it from the header row.
         delimiter: Option<u8>,
         /// Whether numbers, `true` and `false` become JSON values instead of strings.
         infer: bool,
@@ -44,16 +44,16 @@ pub enum InputFormat {
     Raw,
 }
 
-/// What the flags change in each record.
+/// The changes that `produce` flags, such as `--key` and `--partition`, apply to each input record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordOverrides {
-    /// The key of records without one.
+    /// The key to give records that have no key in the input.
     pub key: Option<Bytes>,
-    /// Headers that are appended.
+    /// The headers to append to every record.
     pub headers: Vec<Header>,
-    /// The partition of all records.
+    /// The partition to write every record to, if `--partition` is given.
     pub partition: Option<u32>,
-    /// Whether the partitions in record objects are ignored.
+    /// Whether to ignore partition numbers in the input, and choose each record's partition by its key.
     pub repartition: bool,
     /// Whether an empty value is a tombstone.
     pub tombstones: bool,
@@ -77,7 +77,8 @@ impl RecordOverrides {
     }
 }
 
-/// The largest record in bytes of input. Record objects can be larger, because values are escaped or in base64.
+/// The maximum input size of one record. JSON record objects have a higher limit, because their values are escaped or
+/// base64-encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SizeLimit {
     plain: usize,
@@ -85,14 +86,14 @@ pub struct SizeLimit {
 }
 
 impl SizeLimit {
-    /// The limits for a topic with batches of at most `batch_bytes_max`.
+    /// Returns the input size limits for a topic whose `max.message.bytes` is `batch_bytes_max`.
     pub const fn of_batches(batch_bytes_max: usize) -> Self {
         // An escaped character can take six bytes.
         Self { plain: batch_bytes_max, escaped: batch_bytes_max.saturating_mul(6).saturating_add(4 << 10) }
     }
 }
 
-/// The line at which a record begins, counted from 1, and the record.
+/// A parsed record, and the number of the input line at which it begins, counted from 1.
 #[derive(Debug)]
 pub struct Numbered {
     pub line: u64,
@@ -100,7 +101,8 @@ pub struct Numbered {
 }
 
 impl InputFormat {
-    /// Whether records are identified by their lines, and reading can start at any line.
+    /// Whether reading can start at a given input line. False for a JSON array, for raw input, and for a template whose
+    /// records do not end with a line feed.
     pub fn is_by_lines(&self) -> bool {
         match self {
             Self::Lines | Self::Objects | Self::JsonValues(_) | Self::Csv { .. } => true,
@@ -109,7 +111,7 @@ impl InputFormat {
         }
     }
 
-    /// Whether the input is text, whose encoding a byte order mark can tell.
+    /// Whether the input is text, and may therefore start with a byte order mark.
     fn is_text(&self) -> bool {
         match self {
             Self::Lines | Self::Objects | Self::Array | Self::JsonValues(_) | Self::Csv { .. } => true,
@@ -140,7 +142,7 @@ pub fn read(
 /// Parses the JSON object of a record that begins at `line`.
 fn parse_object(line: u64, json: &[u8]) -> Result<NewRecord, InputError> {
     let at_line = |reason| InputError::new(line, reason);
-    let text = std::str::from_utf8(json).map_err(|_| at_line("it is not UTF-8".to_owned()))?;
+    let text = std::str::from_utf8(json).map_err(|_| at_line("the record's JSON is not UTF-8".to_owned()))?;
     object::from_json(text).map_err(at_line)
 }
 

@@ -1,4 +1,4 @@
-//! Reading and writing records as text: what the commands for records share.
+//! Parses, fetches and prints records for commands such as `produce`, `consume`, `tail` and `find`.
 //!
 //! | module | subject |
 //! |---|---|
@@ -10,7 +10,7 @@
 //! | [`split`], [`scan`], [`array`](mod@array), `values` | input: lines, template, JSON array, JSON values |
 //! | [`row`], `row_input` | input: CSV |
 //! | `pointer` | fields of JSON values |
-//! | [`input`] | parsing input, and adding what the flags say |
+//! | [`input`] | parsing input, and applying flags to its records |
 //! | [`feed`] | the thread that reads input |
 //! | [`progress`] | the progress bar |
 //! | [`delivery_report`] | counting the results of sent records |
@@ -49,8 +49,8 @@ fn text_or_bytes(bytes: &[u8]) -> Value {
     }
 }
 
-/// Returns the value for plain input: JSON for an object or array, otherwise text or bytes. The value has exactly these
-/// bytes.
+/// Converts raw input to a record value, without changing its bytes. The value is marked as JSON if it is an object or
+/// an array, and otherwise as text or binary.
 ///
 /// Numbers, strings, `true`, `false` and `null` stay text, because `007` or `null` on a line is rarely meant as JSON.
 fn plain_value(bytes: &[u8]) -> Value {
@@ -73,7 +73,7 @@ pub fn parse_records(text: &str) -> Result<u64, String> {
 /// Parses a number of records, at least 1.
 ///
 /// # Errors
-/// As [`parse_records`].
+/// The same as [`parse_records`].
 pub fn parse_some_records(text: &str) -> Result<u64, String> {
     parse_records(text)
         .ok()

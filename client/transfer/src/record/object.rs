@@ -1,5 +1,5 @@
-//! A record as a JSON object on one line, in the API's format. `consume -o ndjson` writes it, `produce --input ndjson`
-//! reads it.
+//! Converts records to and from single-line JSON objects in the API's format. `consume -o ndjson` writes these objects,
+//! and `produce --input ndjson` reads them.
 //!
 //! Reading a written object returns the same record. A JSON value with line breaks is written with spaces instead, and
 //! its exact bytes are added as `value_base64`.
@@ -25,7 +25,7 @@ pub(crate) fn headers_to_json(headers: &[Header]) -> Result<String, String> {
     serde_json::to_string(&Headers(headers)).map_err(|error| error.to_string())
 }
 
-/// Replaces the line breaks of a JSON text, which are only between its tokens.
+/// Replaces line breaks in JSON with spaces. This is safe because they can occur only between tokens.
 pub(crate) fn one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
@@ -73,7 +73,7 @@ impl Serialize for Headers<'_> {
     }
 }
 
-/// Writes bytes as text if they are UTF-8, otherwise as base64 under another name.
+/// Serializes bytes as a text field if they are UTF-8, and otherwise as a base64 field such as `key_base64`.
 fn serialize_bytes<M: SerializeMap>(
     map: &mut M,
     bytes: &[u8],
@@ -90,13 +90,13 @@ fn serialize_bytes<M: SerializeMap>(
 #[serde(deny_unknown_fields)]
 struct Wire {
     partition: Option<u32>,
-    /// The offset of the original record, which is ignored.
+    /// The offset that `consume` printed for the record. It is accepted in the input, but ignored.
     #[serde(rename = "offset")]
     _offset: Option<u64>,
     timestamp: Option<i64>,
     key: Option<String>,
     key_base64: Option<String>,
-    /// `null` is a valid value, not an absent one.
+    /// The record's value as JSON. A JSON `null` counts as a value, not as a missing field.
     #[serde(default, deserialize_with = "present")]
     value: Option<Box<RawValue>>,
     value_base64: Option<String>,
@@ -135,7 +135,7 @@ pub(crate) fn from_json(json: &str) -> Result<NewRecord, String> {
         (None, None, Some(text), None, false) => Value::Text(text),
         (None, None, None, Some(base64), false) => Value::Bytes(decode("base64", &base64)?),
         (None, None, None, None, true) => Value::Tombstone,
-        _ => return Err("a record has exactly one of value, text, base64 and tombstone".to_owned()),
+        _ => return Err("a record must have exactly one of value, text, base64 and tombstone".to_owned()),
     };
     let timestamp = wire.timestamp.map(checked_timestamp).transpose()?;
     let key = either(wire.key, wire.key_base64, "key")?;
@@ -155,7 +155,7 @@ pub(crate) fn json_of(bytes: impl Into<Vec<u8>>) -> Result<Box<RawValue>, String
     RawValue::from_string(text).map_err(|error| reason(&error))
 }
 
-/// Checks the range of a timestamp.
+/// Checks that a timestamp is between 0 and 2^53 - 1 milliseconds since 1970.
 pub(crate) fn checked_timestamp(millis: i64) -> Result<i64, String> {
     let range = 0..=Offset::MAX.to_i64();
     if range.contains(&millis) {
@@ -165,7 +165,7 @@ pub(crate) fn checked_timestamp(millis: i64) -> Result<i64, String> {
     }
 }
 
-/// The error and its column. The caller knows the line.
+/// Formats a JSON error with its column. The caller adds the input line number.
 pub fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rsplit_once(" at line ") {
@@ -195,7 +195,7 @@ fn header(wire: WireHeader) -> Result<Header, String> {
     Ok(Header { name: wire.name, value })
 }
 
-/// The fields of an object, in order.
+/// The names and unparsed values of a JSON object's fields, in their original order.
 #[derive(Debug)]
 pub(crate) struct Fields<'j>(pub Vec<(String, &'j RawValue)>);
 

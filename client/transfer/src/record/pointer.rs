@@ -14,7 +14,7 @@ pub(super) fn find<'j>(json: &'j RawValue, name: &str) -> Option<&'j RawValue> {
     }
 }
 
-/// The last field of that name in an object, or an element of an array by its index.
+/// Returns the field `name` of a JSON object (the last, if it is repeated), or the element at index `name` of an array.
 fn field<'j>(json: &'j RawValue, name: &str) -> Option<&'j RawValue> {
     if json.get().starts_with('[') {
         let is_index = name == "0" || !name.starts_with(['0', '+']);

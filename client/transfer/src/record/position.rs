@@ -1,4 +1,4 @@
-//! The syntax of positions in a partition, as in `--from` and `--until`.
+//! Parses positions in a partition, as given in `--from` and `--until`.
 //!
 //! | written | means |
 //! |---|---|
@@ -18,7 +18,7 @@ use tidegate_types::Offset;
 
 use crate::syntax::time::{parse_time, shown};
 
-/// Words of other tools, with ours.
+/// Position names that other tools use, each with the Tidegate name to suggest instead.
 const OTHER_WORDS: [(&str, &str); 9] = [
     ("beginning", "start"),
     ("begin", "start"),
@@ -30,12 +30,12 @@ const OTHER_WORDS: [(&str, &str); 9] = [
     ("now", "end"),
     ("stop", "end"),
 ];
-/// A position that was not looked up yet.
+/// A position as given on the command line, before it is resolved to an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PositionArgument {
     /// The first stored record.
     Start,
-    /// The current end.
+    /// The current end of the partition.
     End,
     /// An offset.
     Offset(u64),
@@ -48,7 +48,7 @@ pub enum PositionArgument {
 }
 
 impl PositionArgument {
-    /// Returns the time in milliseconds since 1970, if this is a time.
+    /// Returns the position as a timestamp in milliseconds since 1970; `None` if the position is not based on time.
     pub fn time(self, now: i64) -> Option<i64> {
         match self {
             Self::Time(millis) => Some(millis),
@@ -78,7 +78,7 @@ impl FromStr for PositionArgument {
         match text {
             "start" => return Ok(Self::Start),
             "end" => return Ok(Self::End),
-            "" => return Err(format!("it is empty; {WANTED}")),
+            "" => return Err(format!("the position is empty; {WANTED}")),
             _ => {}
         }
         if let Some(time) = text.strip_prefix('@') {
@@ -113,7 +113,7 @@ impl FromStr for PositionArgument {
 }
 
 const WANTED: &str =
-    "wanted: start, end, an offset (12345), records before the end (-100), a time (@2026-11-21T07:00) or an age (1h)";
+    "expected start, end, an offset (12345), records before the end (-100), a time (@2026-11-21T07:00) or an age (1h)";
 
 fn parse_number(digits: &str) -> Result<u64, String> {
     let largest = Offset::MAX.get();
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn errors() {
         for (text, help) in [
-            ("", "wanted"),
+            ("", "expected"),
             ("earliest", "'start'"),
             ("LATEST", "'end'"),
             ("Start", "'start'"),

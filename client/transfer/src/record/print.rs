@@ -11,21 +11,21 @@ use super::template::{Field, Piece, Shape, Template};
 use crate::syntax::time::shown;
 use crate::terminal::screen::{cut, visible, visible_json};
 
-/// The least width of the value's column. Other columns are left out for it.
+/// The minimum width of the value column. Other columns are dropped to make room for it.
 const VALUE_WIDTH_MIN: usize = 32;
 
-/// The columns of a row before its value, for a terminal's width.
+/// The layout of the table columns (time, partition, offset and key) that are shown before a record's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Columns {
     time: bool,
     partition: bool,
-    /// The width of the key's column; 0 means that there is none.
+    /// The width of the key column; 0 hides the column.
     key: usize,
 }
 
 impl Columns {
-    /// From all columns to the fewest. The time is left out first, because it is the widest. Then long keys are
-    /// shortened, and then the columns are left out that can also be filters (`--partition`, `--key`).
+    /// The column layouts, from widest to narrowest. The time is dropped first because it is the widest column. Next,
+    /// long keys are shortened. Last, the columns that the user can filter by (`--partition`, `--key`) are dropped.
     const ALL: [Self; 5] = [
         Self { time: true, partition: true, key: 20 },
         Self { time: false, partition: true, key: 20 },
@@ -129,7 +129,7 @@ impl<'t> Printer<'t> {
         Ok(())
     }
 
-    /// Writes a JSON object, given as one line, in a format for programs.
+    /// Writes a single-line JSON object in the selected machine-readable format.
     pub(crate) fn object(&mut self, out: &mut impl Write, json: &str) -> std::io::Result<()> {
         self.line.clear();
         let line = &mut self.line;
@@ -215,7 +215,7 @@ fn put_json(line: &mut Vec<u8>, json: &str, is_terminal: bool) {
     }
 }
 
-/// Returns a JSON string with the text, or with base64 if the bytes are not UTF-8; `null` without bytes.
+/// Returns `bytes` as a JSON string, base64-encoded if they are not UTF-8. Returns `null` for `None`.
 fn json_of_bytes(bytes: Option<&[u8]>) -> std::io::Result<String> {
     let Some(bytes) = bytes else { return Ok("null".to_owned()) };
     let json = match std::str::from_utf8(bytes) {

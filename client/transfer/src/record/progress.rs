@@ -1,4 +1,4 @@
-//! A progress bar on standard error, if that is a terminal.
+//! Draws a progress bar on standard error, if standard error is a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -7,9 +7,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 
 use crate::terminal::numbers::records;
 
-/// The most redraws in a second.
+/// The maximum number of redraws per second.
 const REDRAWS: u8 = 20;
-/// Columns that stay free behind the bar.
+/// The number of columns left empty to the right of the bar.
 const MARGIN: u16 = 4;
 
 /// A progress bar, or nothing without a terminal.
@@ -37,7 +37,7 @@ impl Progress {
         Self(Some(bar))
     }
 
-    /// Adds `bytes`, and shows `done` records.
+    /// Advances the progress bar by `bytes`, and sets the displayed record count to `done`.
     pub fn read(&self, bytes: u64, done: u64) {
         if let Some(bar) = &self.0 {
             bar.inc(bytes);
@@ -61,8 +61,8 @@ impl Progress {
     }
 }
 
-/// Standard error with a smaller width. The terminal writes `^C` behind the bar; without free columns it would wrap to
-/// the next line, and the bar would not be removed completely.
+/// A wrapper for standard error that reports a reduced terminal width. This leaves room for the `^C` that the terminal
+/// prints after the progress bar, which would otherwise wrap and keep the bar from being erased.
 #[derive(Debug)]
 struct NarrowTerminal;
 

@@ -1,7 +1,7 @@
 //! Reads records of several partitions with the client's consumer, and filters them.
 //!
 //! Without `--follow`, partitions are read one after the other, so the output is always the same. With it, records come
-//! as they arrive, and the reader waits for a server that does not answer.
+//! as they arrive, and the reader waits for a server that does not respond.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -19,58 +19,58 @@ use super::position::PositionArgument;
 use super::span::{InitialOffsets, Range, Span};
 use crate::failure::Failure;
 
-/// Bytes that are fetched ahead.
+/// The maximum number of bytes that the consumer prefetches.
 const PREFETCH_BYTES: usize = 16 << 20;
-/// The same if at most [`FEW`] records are needed.
+/// The lower prefetch limit, in bytes, that applies when at most [`FEW`] records are needed.
 const PREFETCH_BYTES_FEW: usize = 1 << 20;
 const FEW: u64 = 1_000;
 /// How long a fetch waits in the server for records.
 const MAX_WAIT: Duration = Duration::from_secs(25);
-/// The time limit of a call without `--timeout`.
+/// The request timeout if `--timeout` is not given.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a failed fetch is repeated without `--follow`.
+/// How long a failed fetch is retried without `--follow`.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval of checks for retries.
+/// How often to check whether the consumer is retrying.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Concurrent requests for offsets.
+/// The maximum number of concurrent offset look-up requests.
 const CONCURRENT_REQUESTS: usize = 32;
 
-/// Records of one partition.
+/// A group of records fetched from one partition.
 #[derive(Debug)]
 pub struct Page {
     pub partition: u32,
-    /// The records by offset; may be empty.
+    /// The records that passed any filter, in offset order; may be empty.
     pub records: Vec<Record>,
-    /// The number of records that were read for this page.
+    /// The number of records that were examined, including those that were filtered out.
     pub scanned: u64,
 }
 
 #[derive(Debug)]
 pub enum Event {
-    /// Records.
+    /// Records were fetched from a partition.
     Page(Page),
-    /// A fetch failed and is repeated. Has the error's message.
+    /// A fetch failed with this error message, and is being retried.
     Retry(String),
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
-    /// Continue with new records.
+    /// Whether to keep waiting for new records after reaching the end of the topic.
     pub follow: bool,
-    /// Only records with this key.
+    /// If set, only records with this key are returned.
     pub key: Option<Bytes>,
-    /// Only records for which this CEL expression is true.
+    /// If set, only records that match this CEL expression are returned.
     pub filter: Option<String>,
-    /// The number of records that are needed.
+    /// The maximum number of records that the command will use, if it has a limit.
     pub limit: Option<u64>,
     /// The value of `--timeout`.
     pub timeout: Option<Duration>,
-    /// The encoding of values that have none of their own.
+    /// How to interpret a record's value (as JSON, text or bytes) if the record does not specify an encoding.
     pub encoding: Encoding,
 }
 
 impl ReadOptions {
-    /// The defaults for a topic.
+    /// Returns the default options for reading `topic`.
     pub fn of(topic: &TopicDescription) -> Self {
         let encoding = topic.config.get(VALUE_ENCODING).map(|entry| Encoding::from_config(&entry.value));
         Self { encoding: encoding.unwrap_or_default(), ..Self::default() }
@@ -79,7 +79,7 @@ impl ReadOptions {
 
 #[derive(Debug)]
 pub struct Reader {
-    /// `None` if there is nothing to read, and with a filter.
+    /// The consumer that fetches the records; `None` if there is nothing to read, or if the node filters the records.
     consumer: Option<Consumer>,
     matching: Option<Matching>,
     follows: bool,
@@ -92,10 +92,10 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Starts to read `spans`.
+    /// Starts reading the offset range of each partition in `spans`.
     ///
     /// # Errors
-    /// Those of the first requests.
+    /// If one of the initial requests fails.
     pub fn open<'a>(
         client: &'a Client,
         topic: &'a str,
@@ -135,10 +135,10 @@ impl Reader {
         })
     }
 
-    /// Waits for the next event; `None` at the end. The call can be cancelled.
+    /// Waits for the next fetched records or other event; `None` when all records have been read. Safe to cancel.
     ///
     /// # Errors
-    /// Those of a fetch.
+    /// If a fetch fails.
     pub fn next_event(&mut self) -> LocalBoxFuture<'_, Result<Option<Event>, Error>> {
         Box::pin(self.read())
     }
@@ -186,14 +186,14 @@ impl Reader {
     }
 }
 
-/// Reads the records that match a filter. The node applies it, so only these are sent.
+/// Reads the records that match a filter. The node evaluates the filter and sends only matching records.
 #[derive(Debug)]
 struct Matching {
     client: Client,
     topic: String,
     filter: String,
     follows: bool,
-    /// The offsets that are left.
+    /// The offset ranges still to be read, by partition.
     spans: BTreeMap<u32, Span>,
     pages: VecDeque<Page>,
 }
@@ -204,7 +204,7 @@ impl Matching {
         Self { client: client.clone(), topic: topic.to_owned(), filter, follows, spans, pages: VecDeque::new() }
     }
 
-    /// `None` at the end. The call can be cancelled, and repeated after an error.
+    /// Returns the next page, or `None` at the end. It is safe to cancel, and to retry after an error.
     async fn next(&mut self) -> Result<Option<Page>, Error> {
         while self.pages.is_empty() && !self.spans.is_empty() {
             let (most, max_wait) = if self.follows { (usize::MAX, MAX_WAIT) } else { (1, Duration::ZERO) };
@@ -258,16 +258,19 @@ pub fn require_partitions(topic: &TopicDescription, partitions: &[u32]) -> Resul
         None => Ok(()),
         Some(missing) => {
             let last = topic.partitions.len().saturating_sub(1);
-            Err(Failure::NotFound(format!("topic '{}' has no partition {missing}: they are 0 to {last}", topic.name)))
+            Err(Failure::NotFound(format!(
+                "topic '{}' has no partition {missing}: its partitions are 0 to {last}",
+                topic.name
+            )))
         }
     }
 }
 
-/// Returns the offsets of the selected partitions, or of all.
+/// Returns the start and end offsets of `partitions`, or of all partitions if the list is empty.
 ///
 /// # Errors
-/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader, or if `range` needs an
-/// end that the leader does not know.
+/// [`Failure::NotFound`] for a missing partition. [`Failure::TooLate`] if a partition has no leader, or if `range`
+/// needs an end offset that the leader does not know.
 pub fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Result<Vec<InitialOffsets>, Failure> {
     require_partitions(topic, partitions)?;
 
@@ -288,11 +291,12 @@ pub fn known(topic: &TopicDescription, partitions: &[u32], range: &Range) -> Res
     Ok(known)
 }
 
-/// Returns the range of each partition. Looks up the offsets of times, and of records before the end.
+/// Resolves `--from` and `--until` to an offset range for each partition. Asks the node for the offsets of timestamps
+/// and of relative positions such as `-100`.
 ///
 /// # Errors
-/// [`Failure::Usage`] if the range ends before it begins, [`Failure::Local`] if no partition has records in it; errors
-/// of the requests.
+/// [`Failure::Usage`] if the range ends before it begins, [`Failure::Local`] if no partition has records in it, or the
+/// error of a failed request.
 pub async fn spans(
     client: &Client,
     topic: &str,
@@ -313,7 +317,7 @@ pub async fn spans(
         for point in [Some(range.from), range.until] {
             let Some(PositionArgument::BeforeEnd(records)) = point else { continue };
             let tail = client.tail_offsets(topic, known.partition, records).await?;
-            // The records are counted from this end, which may be later than the described one.
+            // The records were counted back from this end offset, which may be newer than the topic description.
             known.latest = tail.end;
             tails.insert(records, tail.start);
         }
@@ -326,7 +330,7 @@ pub async fn spans(
     if may_be_beyond && !spans.is_empty() && spans.iter().zip(known).all(|(span, known)| span.next > known.latest) {
         let ends: Vec<_> =
             known.iter().take(8).map(|k| format!("partition {} ends at {}", k.partition, k.latest)).collect();
-        return Err(Failure::Local(format!("--from {} is beyond the end: {}", range.from, ends.join(", "))));
+        return Err(Failure::Local(format!("--from {} is beyond the end of the log: {}", range.from, ends.join(", "))));
     }
     if let Some((span, end)) = spans
         .iter()

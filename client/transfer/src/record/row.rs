@@ -1,5 +1,5 @@
-//! Converts CSV rows to records with a JSON object each. Fields of rows and of JSON objects can become key, headers and
-//! timestamp.
+//! Converts each CSV row to a record whose value is a JSON object. Also maps CSV columns or JSON fields to the record's
+//! key, headers and timestamp.
 
 use std::collections::HashMap;
 use std::io::{BufRead, Chain, Cursor};
@@ -15,17 +15,18 @@ use super::row_input::RowInput;
 use super::split::{InputError, first_line};
 use crate::terminal::screen::{cut, visible};
 
-/// The most columns that an error message lists.
+/// The maximum number of columns that an error message lists.
 const COLUMNS_LISTED: usize = 50;
 
-/// The fields that become key, headers and timestamp. In JSON values they can be JSON pointers.
+/// The CSV columns or JSON fields that supply a record's key, headers and timestamp. For JSON input, a field name can
+/// be a JSON pointer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ColumnMapping {
-    /// The field with the key.
+    /// The CSV column or JSON field to use as the record's key.
     pub key: Option<String>,
     /// Fields that become headers of the same name.
     pub headers: Vec<String>,
-    /// The field with the timestamp.
+    /// The CSV column or JSON field to use as the record's timestamp.
     pub timestamp: Option<String>,
 }
 
@@ -34,7 +35,8 @@ impl ColumnMapping {
         *self == Self::default()
     }
 
-    /// Returns the record of a row. `find` returns a field's content: `None` if it is empty, null or missing.
+    /// Builds a record with `value`, taking its key, headers and timestamp from the mapped fields. `find` returns a
+    /// field's content, or `None` if the field is empty, null or missing.
     fn record(&self, value: Value, find: impl Fn(&str) -> Result<Option<String>, String>) -> Result<NewRecord, String> {
         let mut record = NewRecord::new(value);
         if let Some(name) = &self.key {
@@ -59,7 +61,7 @@ impl ColumnMapping {
     }
 }
 
-/// Returns the record of a JSON value, with its exact bytes.
+/// Builds a record whose value is `json`, unchanged. `mapping` selects the fields for its key, headers and timestamp.
 pub(crate) fn from_json(json: &[u8], mapping: &ColumnMapping) -> Result<NewRecord, String> {
     let json = object::json_of(json)?;
     if mapping.is_empty() {
@@ -82,8 +84,8 @@ fn plain(name: &str, content: &RawValue) -> Result<Option<String>, String> {
     }
 }
 
-/// Returns the delimiter of a header row: a comma, a semicolon or a tab, as spreadsheets write them. A row with two of
-/// them is refused, because a wrong guess would store wrong fields.
+/// Detects the delimiter in a header row: a comma, a semicolon or a tab. A row that contains more than one kind is
+/// rejected, because a wrong guess would store incorrect fields.
 fn delimiter_of(head: &[u8]) -> Result<u8, InputError> {
     let outside_quotes = head.split(|byte| *byte == b'"').step_by(2).flatten();
     let has = outside_quotes.fold([false; 3], |[comma, semicolon, tab], byte| {
@@ -95,7 +97,7 @@ fn delimiter_of(head: &[u8]) -> Result<u8, InputError> {
         [false, false, true] => Ok(b'\t'),
         _ => Err(InputError::new(
             1,
-            "the header row has several of comma, semicolon and tab: name the separator with --delimiter",
+            "the header row contains several possible separators (comma, semicolon, tab): choose one with --delimiter",
         )),
     }
 }
@@ -103,7 +105,7 @@ fn delimiter_of(head: &[u8]) -> Result<u8, InputError> {
 /// Reads CSV with a header line.
 pub(crate) struct Rows<R> {
     reader: csv::Reader<RowInput<Chain<Cursor<Vec<u8>>, R>>>,
-    /// The columns' names as JSON, each with its colon.
+    /// The column names, preformatted as JSON object keys (`"name":`).
     columns: Vec<String>,
     /// The index of each column.
     indexes: HashMap<String, usize>,
@@ -115,7 +117,7 @@ impl<R: BufRead> Rows<R> {
     /// Reads the header line of `input`. With `infer`, numbers, `true` and `false` become JSON values; otherwise every
     /// field is a string.
     ///
-    /// Spreadsheets write empty fields behind the last column. Columns without a name at the end of the header line are
+    /// Spreadsheets write empty fields after the last column. Columns without a name at the end of the header line are
     /// not read.
     pub(crate) fn new(
         input: R,
@@ -146,7 +148,7 @@ impl<R: BufRead> Rows<R> {
             columns.push(json + ":");
         }
         if columns.is_empty() {
-            return Err(at_head("it is empty; a header row with the columns' names is expected".to_owned()));
+            return Err(at_head("the CSV input is empty; a header row with the columns' names is expected".to_owned()));
         }
         for wanted in mapping.key.iter().chain(&mapping.headers).chain(&mapping.timestamp) {
             if !indexes.contains_key(wanted) {
@@ -362,7 +364,7 @@ mod tests {
         let head: String = (0..100_000).map(|n| format!("c{n},")).collect();
         let row = ",".repeat(100_000);
         let input = format!("{head}last\n{row}x\n");
-        // A busy machine does not change the thread's processor time.
+        // Measure the thread's CPU time, which other load on the machine does not affect.
         let used = || {
             std::time::Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap()
         };

@@ -1,4 +1,4 @@
-//! The input of the CSV reader: limits the size of a row, and finds quotes that are not closed.
+//! Wraps the CSV reader's input to limit the size of a row and detect unclosed quotes.
 
 use std::io::{self, BufRead, Read};
 
@@ -20,7 +20,7 @@ impl<R> RowInput<R> {
         Self { input, left: row_bytes_max, row_bytes_max, has_crlf: None, quotes: Quotes::new(delimiter) }
     }
 
-    /// Allows as many bytes again, for the next row.
+    /// Resets the byte limit for the next row.
     pub(super) const fn begin_row(&mut self) {
         self.left = self.row_bytes_max;
     }
@@ -50,7 +50,7 @@ impl<R: BufRead> Read for RowInput<R> {
         if taken == 0 && room > 0 {
             self.quotes.end();
             if self.quotes.is_cut {
-                return Err(io::Error::other("a quote is not closed"));
+                return Err(io::Error::other("a quote is not closed at the end of the CSV input"));
             }
         }
         if self.has_crlf.is_none() {
@@ -60,7 +60,7 @@ impl<R: BufRead> Read for RowInput<R> {
     }
 }
 
-/// Follows quotes like the CSV reader, which does not tell whether the input ends within them.
+/// Tracks quotes in the same way as the CSV reader, which does not report input that ends inside quotes.
 #[derive(Debug)]
 struct Quotes {
     delimiter: u8,
@@ -73,14 +73,14 @@ struct Quotes {
     is_cut: bool,
 }
 
-/// The context of a byte within a row.
+/// Where the current byte of a CSV row is, relative to fields and quotes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LexerState {
     /// At the start of a field.
     Begin,
     Plain,
     Quoted,
-    /// After a quote within quotes. It was the closing one unless another quote follows.
+    /// Just after a quote inside a quoted CSV field. That quote closes the field unless a second quote follows.
     Quote,
 }
 
@@ -108,7 +108,7 @@ impl Quotes {
         }
     }
 
-    /// The input has ended.
+    /// Handles the end of the input, noting whether a quoted field was still open.
     fn end(&mut self) {
         self.is_cut = self.within == LexerState::Quoted;
     }

@@ -1,6 +1,6 @@
 //! Reads records with a [`Template`]: `%k\t%v\n` is a key, a tab, a value and a line feed.
 //!
-//! The text between two fields ends the first one at its first occurrence. The text behind the last field ends the
+//! A field ends at the first occurrence of the literal text that follows it. The text after the last field ends the
 //! record. A record with missing fields is an error; its last field does not continue in the next record.
 
 use std::io::BufRead;
@@ -16,7 +16,7 @@ use super::{object, plain_value};
 use crate::syntax::time::parse_time;
 use crate::terminal::screen::visible;
 
-/// A field and the text behind it.
+/// A field and the literal text that follows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Part {
     field: Field,
@@ -24,10 +24,10 @@ struct Part {
     after: Vec<u8>,
 }
 
-/// A template for reading.
+/// A `--format` template that has been validated for parsing input into records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scan {
-    /// The text before the first field.
+    /// The literal text that the template requires before a record's first field.
     before: Vec<u8>,
     parts: Vec<Part>,
 }
@@ -59,7 +59,8 @@ impl Scan {
                         Field::Key | Field::Value | Field::Headers | Field::Timestamp | Field::Partition
                     ) {
                         return Err(format!(
-                            "in the format, character {at}: input has %k key, %v value, %h headers, %T timestamp and %p partition only"
+                            "in the format, character {at}: input supports only %k key, %v value, %h headers, \
+                             %T timestamp and %p partition"
                         ));
                     }
                     if parts.iter().any(|part| part.field == *field) {
@@ -70,12 +71,12 @@ impl Scan {
             }
         }
         match parts.last() {
-            None => Err("the format has no field; input has at least %k or %v".to_owned()),
+            None => Err("the format has no field; add at least %k or %v".to_owned()),
             Some(last) if last.after.is_empty() => {
                 Err("the format must end with the separator of records: add \\n".to_owned())
             }
             Some(_) if !parts.iter().any(|part| matches!(part.field, Field::Key | Field::Value)) => {
-                Err("the format has neither %k nor %v".to_owned())
+                Err("the format has neither %k nor %v, so records would have no key or value".to_owned())
             }
             Some(_) => Ok(Self { before, parts }),
         }
@@ -99,7 +100,7 @@ impl Scan {
             return match (ended, piece.is_empty()) {
                 (Terminator::Delimiter, true) => self.fields(input, piece, line, true),
                 (Terminator::InputEnd, true) => Ok(None),
-                _ => Err(refuse(format!("'{}' is expected here", visible(&self.before)))),
+                _ => Err(refuse(format!("'{}' is expected here by --format", visible(&self.before)))),
             };
         }
         self.fields(input, piece, line, false)
@@ -150,7 +151,7 @@ const fn name(field: Field) -> &'static str {
 }
 
 fn set(record: &mut NewRecord, part: &Part, piece: &[u8]) -> Result<(), String> {
-    let text = || std::str::from_utf8(piece).map_err(|_| "it is not UTF-8".to_owned());
+    let text = || std::str::from_utf8(piece).map_err(|_| "the field is not UTF-8".to_owned());
     match (part.field, part.shape) {
         (Field::Key, Shape::Json) => {
             let key: Option<String> = serde_json::from_slice(piece).map_err(|error| object::reason(&error))?;
@@ -179,13 +180,13 @@ fn set(record: &mut NewRecord, part: &Part, piece: &[u8]) -> Result<(), String> 
 
 fn decode(piece: &[u8], shape: Shape) -> Result<Vec<u8>, String> {
     match shape {
-        Shape::Base64 => BASE64.decode(piece).map_err(|error| format!("it is not base64: {error}")),
+        Shape::Base64 => BASE64.decode(piece).map_err(|error| format!("the field is not base64: {error}")),
         Shape::Hex => {
             let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
             let (pairs, rest) = piece.as_chunks::<2>();
             let bytes: Option<Vec<u8>> =
                 pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
-            bytes.filter(|_| rest.is_empty()).ok_or_else(|| "it must be pairs of hexadecimal digits".to_owned())
+            bytes.filter(|_| rest.is_empty()).ok_or_else(|| "the field must be pairs of hexadecimal digits".to_owned())
         }
         Shape::Plain | Shape::Json | Shape::Rfc3339 => Ok(piece.to_vec()),
     }

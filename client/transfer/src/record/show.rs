@@ -53,7 +53,7 @@ impl<'t> RecordOutput<'t> {
     /// Writes records in the format of `--output`.
     ///
     /// # Errors
-    /// As [`record_format`].
+    /// The same as [`record_format`].
     pub fn with_output(output: &Output) -> Result<Self, Failure> {
         Ok(Self::new(record_format(output, None)?, ""))
     }
@@ -69,7 +69,7 @@ impl<'t> RecordOutput<'t> {
     /// Writes a JSON object, given as one line, to the buffer.
     ///
     /// # Errors
-    /// As [`RecordOutput::record`].
+    /// The same as [`RecordOutput::record`].
     pub fn object(&mut self, line: &str) -> Result<(), Failure> {
         Ok(self.printer.object(&mut self.out, line)?)
     }
@@ -77,7 +77,7 @@ impl<'t> RecordOutput<'t> {
     /// Writes a text to the buffer.
     ///
     /// # Errors
-    /// As [`RecordOutput::record`].
+    /// The same as [`RecordOutput::record`].
     pub fn text(&mut self, text: &str) -> Result<(), Failure> {
         Ok(self.out.write_all(text.as_bytes())?)
     }
@@ -90,15 +90,15 @@ impl<'t> RecordOutput<'t> {
     /// Flushes the buffer.
     ///
     /// # Errors
-    /// As [`RecordOutput::record`].
+    /// The same as [`RecordOutput::record`].
     pub fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.out.flush()?)
     }
 
-    /// Writes the end of the format and flushes the buffer.
+    /// Writes any closing text, such as a JSON array's final bracket, and flushes the buffer.
     ///
     /// # Errors
-    /// As [`RecordOutput::record`].
+    /// The same as [`RecordOutput::record`].
     pub fn end(&mut self) -> Result<(), Failure> {
         self.printer.end(&mut self.out)?;
         self.flush()

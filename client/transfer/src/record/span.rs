@@ -5,24 +5,23 @@ use super::position::PositionArgument;
 /// The offsets of a partition when reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InitialOffsets {
-    /// The partition.
     pub partition: u32,
     /// The first stored offset.
     pub earliest: u64,
-    /// The last stable offset; `u64::MAX` if the leader does not know it and the range does not need it.
+    /// The last stable offset. It is `u64::MAX` if the leader does not know it, which is allowed only if reading
+    /// neither starts nor stops relative to the partition's end.
     pub latest: u64,
 }
 
-/// The range to read of a partition.
+/// The range of offsets to read from one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span {
-    /// The partition.
     pub partition: u32,
     /// The next offset to read.
     pub next: u64,
     /// The offset before which reading ends; `None` without an end.
     pub end: Option<u64>,
-    /// The timestamp at which reading ends, too, in milliseconds since 1970.
+    /// Reading also stops at this timestamp, in milliseconds since 1970.
     pub end_time: Option<i64>,
 }
 
@@ -32,20 +31,21 @@ impl Span {
     }
 }
 
-/// The range that the flags name.
+/// The range given by `--from`, `--until` and `--follow`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Range {
-    /// The start.
+    /// The value of `--from`.
     pub from: PositionArgument,
-    /// The end, if the flags name one.
+    /// The value of `--until`, if given.
     pub until: Option<PositionArgument>,
-    /// Whether to continue with new records.
+    /// Whether to keep waiting for new records after reaching the end of the topic.
     pub follow: bool,
 }
 
 impl Range {
-    /// Returns the range of a partition. `offset_at` returns the first offset with a timestamp or a later one.
-    /// `tail_start` returns the offset that is a number of records before the end.
+    /// Resolves `--from` and `--until` to the offset range to read from one partition. `offset_at` returns the first
+    /// offset at or after a timestamp. `tail_start` returns the offset that is a given number of records before the
+    /// end.
     ///
     /// # Errors
     /// A message if the range begins before the first stored record.
@@ -84,16 +84,18 @@ impl Range {
         Ok(Span { partition, next, end, end_time })
     }
 
-    /// Whether the range depends on the present end of a partition.
+    /// Whether reading starts or stops relative to a partition's current end: `--from` or `--until` is `end` or `-N`,
+    /// or neither `--until` nor `--follow` is given.
     pub(crate) fn needs_end(&self) -> bool {
         let is_from_end = |point| matches!(point, PositionArgument::End | PositionArgument::BeforeEnd(_));
         is_from_end(self.from) || self.until.map_or(!self.follow, is_from_end)
     }
 
-    /// Refuses a range that ends before it begins, as far as this is known without the partitions.
+    /// Checks that `--until` is not before `--from`, if both are offsets, both are times or both count back from the
+    /// end.
     ///
     /// # Errors
-    /// A message for such a range.
+    /// A message if the range ends before it begins.
     pub fn check(&self, now: i64) -> Result<(), String> {
         let Self { from, until: Some(until), .. } = *self else { return Ok(()) };
         let is_backwards = match (from, until) {
@@ -115,7 +117,7 @@ impl Range {
             && spans.iter().all(|span| span.end.is_some_and(|end| end < span.next))
     }
 
-    /// The times whose offsets have to be looked up.
+    /// Returns the timestamps in `--from` and `--until`, which the node has to resolve to offsets.
     pub fn times(&self, now: i64) -> Vec<i64> {
         [Some(self.from), self.until].into_iter().flatten().filter_map(|point| point.time(now)).collect()
     }

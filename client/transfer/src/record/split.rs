@@ -1,4 +1,4 @@
-//! Splits input at delimiters, counts lines and limits the size of each piece.
+//! Splits input at delimiters into pieces (lines or fields), counts lines and limits the size of each piece.
 
 use std::io::{BufRead, Chain, Cursor, ErrorKind, Read};
 use std::ops::ControlFlow;
@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 pub struct InputError {
     /// The line at which the error begins.
     pub line: u64,
-    /// The message.
     pub reason: String,
 }
 
@@ -18,12 +17,12 @@ impl InputError {
     }
 }
 
-/// What ended a piece.
+/// What ended a line or field that was read from the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Terminator {
-    /// The delimiter.
+    /// The line or field ended at the expected delimiter.
     Delimiter,
-    /// The other delimiter.
+    /// The line or field ended at the alternative delimiter that the caller passed as `other`.
     Other,
     /// The end of the input.
     InputEnd,
@@ -32,9 +31,9 @@ pub(crate) enum Terminator {
 #[derive(Debug)]
 pub struct Splitter<R> {
     input: R,
-    /// The largest piece in bytes.
+    /// The maximum number of bytes between two delimiters.
     piece_bytes_max: usize,
-    /// Line feeds that were read.
+    /// The number of line feeds read from the input so far.
     line_feeds: u64,
 }
 
@@ -43,13 +42,12 @@ impl<R: BufRead> Splitter<R> {
         Self { input, piece_bytes_max, line_feeds: 0 }
     }
 
-    /// The line at which the next piece begins, counted from 1.
+    /// The input line at which the next read begins, counted from 1.
     pub const fn line(&self) -> u64 {
         self.line_feeds + 1
     }
 
-    /// Reads into `piece`, which is emptied first, up to the first `delimiter` or `other`. The piece does not include
-    /// it.
+    /// Clears the buffer `piece`, and reads input into it up to, but not including, the first `delimiter` or `other`.
     pub(crate) fn piece(
         &mut self,
         delimiter: &[u8],
@@ -119,24 +117,25 @@ impl<R: BufRead> Splitter<R> {
     }
 }
 
-/// The message for a piece that is too long.
+/// Returns the error message for an input record that is longer than `bytes_max`.
 pub(crate) fn too_long(bytes_max: usize) -> String {
     format!(
-        "it is longer than {bytes_max} bytes, the most that a record of this topic may have (its config max.message.bytes)"
+        "the record is longer than {bytes_max} bytes, the most that a record of this topic may have (its config \
+         max.message.bytes)"
     )
 }
 
-/// Returns buffered bytes, or waits for some; empty at the end.
+/// Returns the input's buffered bytes, blocking until there are some. Returns an empty slice at the end of the input.
 pub fn fill(input: &mut impl BufRead, line: u64) -> Result<&[u8], InputError> {
     // The borrow checker does not allow to return the first result from within the loop.
     loop {
         match input.fill_buf() {
             Ok(_) => break,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(InputError::new(line, format!("it cannot be read: {error}"))),
+            Err(error) => return Err(InputError::new(line, format!("the input cannot be read: {error}"))),
         }
     }
-    input.fill_buf().map_err(|error| InputError::new(line, format!("it cannot be read: {error}")))
+    input.fill_buf().map_err(|error| InputError::new(line, format!("the input cannot be read: {error}")))
 }
 
 /// Removes the CR before the line feed that ended `piece`.
@@ -146,7 +145,7 @@ pub(crate) fn without_carriage_return(piece: &mut Vec<u8>) {
     }
 }
 
-/// Calls `each` with the lines from `from_line` on, without their ends, until it returns an error or a break.
+/// Calls `each` for every line from `from_line` on, without its line ending, until `each` fails or asks to stop.
 pub(crate) fn each_line(
     input: impl BufRead,
     line_bytes_max: usize,
@@ -158,7 +157,7 @@ pub(crate) fn each_line(
     loop {
         let line = splitter.line();
         let ended = splitter.piece(b"\n", None, &mut piece)?;
-        // The last line may have no line feed, but an empty text after the last line feed is no line.
+        // The last line may lack a line feed, but a final line feed does not start another line.
         if ended == Terminator::InputEnd && piece.is_empty() {
             return Ok(());
         }
@@ -171,11 +170,11 @@ pub(crate) fn each_line(
     }
 }
 
-/// The whole input again, after its beginning was read.
+/// A reader that replays the bytes already consumed, and then continues with the rest of the input.
 type Rewound<R> = Chain<Cursor<Vec<u8>>, R>;
 
-/// Returns the first line that is not blank, with its line feed and the lines before it, and the whole input. A longer
-/// line is cut off.
+/// Peeks at the input up to and including the first non-blank line, truncated to `bytes_max`. Returns those bytes and a
+/// reader for the whole input.
 pub(crate) fn first_line<R: BufRead>(mut input: R, bytes_max: usize) -> Result<(Vec<u8>, Rewound<R>), InputError> {
     let mut line = Vec::new();
     while line.len() <= bytes_max && (!line.ends_with(b"\n") || line.trim_ascii().is_empty()) {

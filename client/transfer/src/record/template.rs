@@ -12,22 +12,17 @@
 
 use std::str::FromStr;
 
-/// The part of a record that a letter means.
+/// The part of a record that a `%` placeholder refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Field {
     /// The topic's name.
     Topic,
     /// The partition's index.
     Partition,
-    /// The offset.
     Offset,
-    /// The key.
     Key,
-    /// The value.
     Value,
-    /// The headers.
     Headers,
-    /// The timestamp.
     Timestamp,
     /// The key's length in bytes.
     KeyLength,
@@ -61,7 +56,7 @@ impl Field {
     }
 }
 
-/// The notation of a field.
+/// How a field is encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     /// Unchanged bytes.
@@ -76,28 +71,28 @@ pub enum Shape {
     Rfc3339,
 }
 
-/// A part of a format.
+/// One element of a parsed `--format` template: literal text or a `%` placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Piece {
-    /// Fixed bytes.
+    /// Literal text between placeholders.
     Literal(Vec<u8>),
     /// A field of the record.
     Field {
         field: Field,
         shape: Shape,
-        /// The position in the format, in characters from 1.
+        /// The placeholder's character position in the template, counted from 1, for error messages.
         at: usize,
     },
 }
 
-/// A parsed format.
+/// A parsed `--format` template, which describes how a record is printed or read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Template {
     pieces: Vec<Piece>,
 }
 
 impl Template {
-    /// The parts. Literals are not empty, and are never adjacent.
+    /// Returns the template's literals and placeholders in order. Literals are never empty or adjacent.
     pub(crate) fn pieces(&self) -> &[Piece] {
         &self.pieces
     }
@@ -116,7 +111,7 @@ impl FromStr for Template {
             }
         }
         if parser.pieces.is_empty() {
-            Err("the format is empty".to_owned())
+            Err("the format is empty; give --format a placeholder such as %v".to_owned())
         } else {
             Ok(Self { pieces: parser.pieces })
         }
@@ -162,7 +157,10 @@ impl Parser<'_> {
         let Some(field) = Field::of(letter) else {
             return Err(self.refuse(
                 place,
-                &format!("there is no '%{letter}'; there are %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T timestamp, %K and %V lengths, %%"),
+                &format!(
+                    "there is no '%{letter}'; the placeholders are %t topic, %p partition, %o offset, %k key, \
+                     %v value, %h headers, %T timestamp, %K and %V lengths, %%"
+                ),
             ));
         };
         let shape = if self.characters.get(self.at) == Some(&'{') { self.shape(letter, field)? } else { Shape::Plain };
@@ -204,7 +202,7 @@ impl Parser<'_> {
                     .filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()))
                     .and_then(|d| u8::from_str_radix(&d, 16).ok());
                 self.at += 2;
-                byte.ok_or_else(|| self.refuse(place, "'\\x' is followed by two hexadecimal digits, as in \\x1f"))?
+                byte.ok_or_else(|| self.refuse(place, "'\\x' must be followed by two hexadecimal digits, as in \\x1f"))?
             }
             _ => return Err(self.refuse(place, "after '\\' one of n t r 0 \\ xNN is expected")),
         };

@@ -1,5 +1,4 @@
-//! The encoding of text: skips a byte order mark, and converts UTF-16, in which some programs on Windows write, to
-//! UTF-8.
+//! Decodes text input: skips a byte order mark, and converts UTF-16, which some Windows programs write, to UTF-8.
 
 use std::io::{BufRead, BufReader, Chain, Error, ErrorKind, Read};
 
@@ -12,7 +11,7 @@ const UTF_16_BE: &[u8] = b"\xfe\xff";
 /// Input without its byte order mark.
 #[derive(Debug)]
 pub(super) enum Text<R> {
-    /// The bytes as they are.
+    /// Input that is not UTF-16, and is passed through unchanged.
     Plain(Chain<&'static [u8], R>),
     /// UTF-16, converted to UTF-8.
     Converted(BufReader<Utf16<R>>),
@@ -44,7 +43,7 @@ pub(super) struct Utf16<R> {
     /// The bytes of an incomplete character.
     incomplete: Vec<u8>,
     text: Vec<u8>,
-    /// The bytes of `text` that were read.
+    /// The number of converted bytes in `text` that the caller has already read.
     taken: usize,
 }
 
@@ -55,7 +54,7 @@ impl<R: BufRead> Utf16<R> {
 
     /// Converts the next bytes. Returns `false` at the end.
     fn convert(&mut self) -> std::io::Result<bool> {
-        let invalid = || Error::new(ErrorKind::InvalidData, "it begins as UTF-16, but is not valid UTF-16");
+        let invalid = || Error::new(ErrorKind::InvalidData, "the text begins as UTF-16, but is not valid UTF-16");
         let buffer = self.input.fill_buf()?;
         let length = buffer.len();
         if length == 0 {
@@ -71,7 +70,7 @@ impl<R: BufRead> Utf16<R> {
             }
         };
         let mut units: Vec<u16> = self.incomplete.chunks_exact(2).map(unit).collect();
-        // The second half of the last character may still come.
+        // Hold back a trailing high surrogate, because the rest of the pair may arrive in the next read.
         units.pop_if(|last| (0xd800..0xdc00).contains(last));
         self.text.clear();
         self.taken = 0;

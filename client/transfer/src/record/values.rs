@@ -1,6 +1,6 @@
-//! Reads JSON values one after the other. An array stands for its elements.
+//! Reads a sequence of JSON values. Each element of a top-level array counts as a separate value.
 //!
-//! Values can stand on one line or extend over several lines. Memory holds one value at a time, also of a long array.
+//! Values can share a line or span several lines. Only one value is in memory at a time, even for a long array.
 
 use std::io::BufRead;
 use std::ops::ControlFlow;
@@ -29,8 +29,8 @@ pub(super) fn each_value(
     Ok(())
 }
 
-/// Returns the mistake in a value whose end was not found, or `error` if its beginning is valid. A value that was cut
-/// off seems to extend over all lines behind it.
+/// Chooses the error to report if the end of a JSON value was not found. Prefers a syntax error in `beginning`, the
+/// part already read, over `error`, because a truncated value appears to continue over all following lines.
 fn cause(beginning: &[u8], error: InputError) -> InputError {
     match serde_json::from_slice::<IgnoredAny>(beginning) {
         Err(mistake) if !mistake.is_eof() => InputError::new(error.line, reason(&mistake)),
@@ -53,7 +53,7 @@ mod tests {
         Ok(all)
     }
 
-    /// Values can stand in lines, in an array, or extend over lines. They keep their bytes.
+    /// Values can be on separate lines, in an array, or span lines. Their bytes are preserved.
     #[test]
     fn forms() {
         for (input, wanted) in [

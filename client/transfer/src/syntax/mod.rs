@@ -1,4 +1,4 @@
-//! Values that the arguments and the output of several commands have.
+//! Parses and formats values that appear in the arguments and output of several commands.
 
 pub mod schedule;
 pub mod setting;

@@ -1,4 +1,4 @@
-//! The flags that tell queues when to deliver a record.
+//! Defines the flags that tell queues when to deliver a record.
 
 use tidegate_client::NewRecord;
 use tidegate_types::Clock as _;
@@ -9,13 +9,14 @@ use super::time::parse_long_duration;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::Args)]
 pub struct Schedule {
-    /// Queues deliver each record this long after it was read from the input, by this machine's clock
+    /// Delay each record's delivery by this long, counted on this machine's clock from when the record is read from the
+    /// input
     #[arg(long, value_name = "DURATION", value_parser = parse_long_duration, help_heading = "For queues")]
     delay: Option<u64>,
-    /// Queues do not deliver a record later than this after its delay
+    /// Time to live, counted from the end of any --delay. Queues do not deliver a record after it expires
     #[arg(long, value_name = "DURATION", value_parser = parse_long_duration, help_heading = "For queues")]
     ttl: Option<u64>,
-    /// 9 goes first, and 0 last [default: 4]
+    /// Priority in queues that are ordered by priority, from 0 (lowest) to 9 (highest) [default: 4]
     #[arg(long, value_name = "N", help_heading = "For queues")]
     #[arg(value_parser = clap::value_parser!(u8).range(..=i64::from(PRIORITY_MAX)))]
     priority: Option<u8>,

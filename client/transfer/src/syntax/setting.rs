@@ -1,16 +1,16 @@
-//! Text of settings: their names and values, and differences between them.
+//! Formats the names and values of settings, and tables of differences between settings.
 
 use serde_json::Value;
 use tidegate_types::amount;
 
 use crate::terminal::table::{Field, OutputStyle, styled_table};
 
-/// The name of a setting, given as a JSON pointer.
+/// Returns the setting's name from a JSON pointer, such as `retention.ms` from `/config/retention.ms`.
 pub fn name(pointer: &str) -> &str {
     pointer.strip_prefix("/config/").unwrap_or_else(|| pointer.trim_start_matches('/'))
 }
 
-/// The value of a setting, with its source and in a readable unit.
+/// Formats a setting's value for display in a readable unit, with where it was set (topic, cluster or default).
 pub fn value(name: &str, given: Option<&Value>, source: Option<&str>) -> String {
     let text = match given {
         None => "-".to_owned(),
@@ -22,7 +22,7 @@ pub fn value(name: &str, given: Option<&Value>, source: Option<&str>) -> String 
     if more.is_empty() { text } else { format!("{text} ({})", more.join(", ")) }
 }
 
-/// A table of the differences that a server lists in the error `topic-differs`.
+/// Formats a `topic-differs` error as a table of the settings in which an existing topic differs from the request.
 pub fn differences(style: OutputStyle, differences: &[Value]) -> String {
     let row = |difference: &Value| {
         let pointer = difference["pointer"].as_str().unwrap_or_default();
@@ -32,7 +32,7 @@ pub fn differences(style: OutputStyle, differences: &[Value]) -> String {
     styled_table(style, &["KEY", "IS", "WANTED"], differences.iter().map(row))
 }
 
-/// The server writes numbers as strings there.
+/// Converts a numeric string to a number, because `topic-differs` errors contain numbers as strings.
 fn number_of(value: &Value) -> Value {
     value.as_str().and_then(|text| text.parse::<u64>().ok()).map_or_else(|| value.clone(), Value::from)
 }

@@ -1,4 +1,4 @@
-//! Times and durations as text. All commands and flags use the same syntax.
+//! Parses and formats times and durations. All commands and flags use the same syntax.
 //!
 //! | written | means |
 //! |---|---|
@@ -17,12 +17,12 @@ use tidegate_types::Offset;
 
 use crate::terminal::numbers::count;
 
-/// A smaller number probably means seconds. As milliseconds it would be a time before 26 April 1970.
+/// The smallest plausible timestamp in milliseconds (26 April 1970). A smaller number probably means seconds.
 pub(crate) const MILLIS_PLAUSIBLE: i64 = 10_000_000_000;
 
-pub const LONG_DURATION: &str = "it must be a duration such as 10m, 12h or 30d";
-const WANTED: &str = "wanted: 2026-11-21, 2026-11-21T07:00, 2026-11-21T07:00:00.123+01:00, 2026-11-21T07:00[Europe/Berlin] \
-    (UTC if no zone is given), or milliseconds since 1970";
+pub const LONG_DURATION: &str = "the value must be a duration such as 10m, 12h or 30d";
+const WANTED: &str = "expected 2026-11-21, 2026-11-21T07:00, 2026-11-21T07:00:00.123+01:00, \
+    2026-11-21T07:00[Europe/Berlin] (UTC if no zone is given), or milliseconds since 1970";
 
 /// Formats a time for file names: UTC, in seconds, such as `20261121T070000Z`.
 pub fn file_name(millis: i64) -> String {
@@ -32,7 +32,7 @@ pub fn file_name(millis: i64) -> String {
 /// Parses a time. Returns milliseconds since 1970.
 ///
 /// # Errors
-/// A sentence about the mistake, with examples.
+/// A message about the mistake, with examples.
 pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -58,7 +58,7 @@ fn parse_written(text: &str) -> Result<Timestamp, String> {
             let zone = pieces.to_time_zone().map_err(unknown)?.ok_or_else(no_time)?;
             if pieces.offset().is_some() {
                 let disagrees =
-                    |_| format!("'{text}': the offset before the brackets is not that of the zone at this time");
+                    |_| format!("'{text}': the offset before the brackets does not match the zone at this time");
                 return DateTimeParser::new().parse_zoned(text).map(|zoned| zoned.timestamp()).map_err(disagrees);
             }
             in_zone(text, civil, &zone)
@@ -96,9 +96,9 @@ fn parse_millis(text: &str) -> Result<i64, String> {
 /// Parses a duration that is longer than zero.
 ///
 /// # Errors
-/// A sentence with examples.
+/// A message with examples.
 pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || "it must be a duration such as 500ms, 30s or 2m".to_owned();
+    let wrong = || "the value must be a duration such as 500ms, 30s or 2m".to_owned();
     let signed: SignedDuration = text.parse().map_err(|_| wrong())?;
     Duration::try_from(signed).ok().filter(|duration| !duration.is_zero()).ok_or_else(wrong)
 }
@@ -106,7 +106,7 @@ pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
 /// Parses a duration, which can be in days, such as `30d`. Returns milliseconds.
 ///
 /// # Errors
-/// A sentence with examples.
+/// A message with examples.
 pub fn parse_long_duration(text: &str) -> Result<u64, String> {
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
     let millis = || u64::try_from(parse_duration(text).ok()?.as_millis()).ok();
@@ -116,14 +116,14 @@ pub fn parse_long_duration(text: &str) -> Result<u64, String> {
 /// Parses a duration, such as `5ms` or `1m30s`.
 ///
 /// # Errors
-/// A sentence with examples.
+/// A message with examples.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration: SignedDuration =
         text.parse().map_err(|_| format!("'{text}' is not a duration, such as 5ms, 2s or 1m30s"))?;
     duration.try_into().map_err(|_| format!("'{text}' is negative"))
 }
 
-/// Formats a time for people: UTC, in milliseconds.
+/// Formats a timestamp as a human-readable UTC date and time, with millisecond precision.
 pub fn shown(millis: i64) -> String {
     Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| format!("{time:.3}"))
 }
@@ -173,7 +173,7 @@ mod tests {
             ("2026-11-21T07:00[]", "not a time"),
             ("2026-11-21T07:00[u-ca=hebrew]", "can only contain a time zone"),
             ("2026-11-21T07:00Z[u-ca=hebrew]", "can only contain a time zone"),
-            ("2026-11-21T07:00+02:00[Europe/Berlin]", "not that of the zone"),
+            ("2026-11-21T07:00+02:00[Europe/Berlin]", "does not match the zone"),
             ("2026-03-29T02:30[Europe/Berlin]", "does not exist"),
             ("2026-10-25T02:30[Europe/Berlin]", "write +02 or +01"),
             ("2026-11-21T07:00+99:00", "not a time"),

@@ -1,4 +1,4 @@
-//! What commands write for people and for programs.
+//! Formats and writes the output of commands, in human-readable and machine-readable formats.
 
 pub mod numbers;
 pub mod output;

@@ -1,4 +1,4 @@
-//! Formats numbers for people.
+//! Formats numbers for human-readable output.
 
 use std::cmp::Ordering;
 
@@ -20,7 +20,7 @@ pub fn records(number: u64) -> String {
     things(number, "record")
 }
 
-/// Describes the gap of a reader that was at offset `from` and continues at `to`.
+/// Explains why a consumer's position jumped from offset `from` to offset `to`.
 pub fn gap(from: u64, to: u64) -> String {
     match from.cmp(&to) {
         Ordering::Less => format!("{} from offset {from} on were deleted unread", records(to - from)),

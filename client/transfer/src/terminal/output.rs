@@ -1,4 +1,4 @@
-//! Results on standard output: tables for people, JSON or YAML with the API's field names for programs. Messages go to
+//! Writes results to standard output, as tables or as JSON or YAML with the API's field names. Messages go to
 //! standard error.
 //!
 //! | format | one result | a list |
@@ -34,7 +34,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// Whether it is a format for programs. Errors are then objects, too.
+    /// Whether the format is machine-readable. In such formats, errors are also written as objects.
     pub const fn is_for_programs(self) -> bool {
         matches!(self, Self::Json | Self::Yaml | Self::Ndjson)
     }
@@ -44,7 +44,7 @@ impl Format {
 #[derive(Debug)]
 pub struct Output {
     format: Format,
-    /// The format comes from a flag or a variable.
+    /// Whether the user chose the output format explicitly, with `--output` or `TIDEGATE_OUTPUT`.
     is_chosen: bool,
     quiet: bool,
     /// Colours are allowed on terminals.
@@ -56,14 +56,14 @@ impl Output {
         Self { format, is_chosen: true, quiet, colour }
     }
 
-    /// Sets whether the format comes from a flag or a variable. If not, a command may choose a better one for a pipe.
+    /// Sets whether the user chose the output format explicitly. If not, a command may use a format that suits a pipe.
     #[must_use]
     pub const fn chosen(mut self, is_chosen: bool) -> Self {
         self.is_chosen = is_chosen;
         self
     }
 
-    /// Whether the format comes from a flag or a variable.
+    /// Whether the user chose the output format explicitly, with `--output` or `TIDEGATE_OUTPUT`.
     pub const fn is_chosen(&self) -> bool {
         self.is_chosen
     }
@@ -78,7 +78,7 @@ impl Output {
         self.quiet
     }
 
-    /// What a text for people may use on standard output.
+    /// Returns the width, colour and column settings for human-readable text on standard output.
     pub fn style(&self) -> OutputStyle {
         let stdout = std::io::stdout();
         let is_terminal = stdout.is_terminal();
@@ -90,15 +90,15 @@ impl Output {
         OutputStyle { wide: self.format == Format::Wide, colour: self.colour && is_terminal, width }
     }
 
-    /// Whether [`Output::redraw`] can be used: text for people on a terminal.
+    /// Whether human-readable output goes to a terminal, so that [`Output::redraw`] can update it in place.
     pub fn is_screen(&self) -> bool {
         matches!(self.format, Format::Table | Format::Wide) && std::io::stdout().is_terminal()
     }
 
-    /// Writes a result without a name: `value` for programs, the return value of `text` for people.
+    /// Prints a command's result: `value` in machine-readable formats, and otherwise the string that `text` returns.
     ///
     /// # Errors
-    /// [`Failure::OutputClosed`], or [`Failure::Local`] if writing fails otherwise.
+    /// [`Failure::OutputClosed`], or [`Failure::Local`] if writing fails for another reason.
     pub fn result(&self, value: &impl Serialize, text: impl FnOnce(OutputStyle) -> String) -> Result<(), Failure> {
         match self.format {
             Format::Table | Format::Wide | Format::Name => self.text(&text(self.style())),
@@ -106,10 +106,10 @@ impl Output {
         }
     }
 
-    /// Writes a result with a name.
+    /// Prints a command's result, or only its name (such as a topic name) with `-o name`.
     ///
     /// # Errors
-    /// As [`Output::result`].
+    /// The same as [`Output::result`].
     pub fn named(
         &self,
         name: &str,
@@ -119,10 +119,11 @@ impl Output {
         if self.format == Format::Name { self.text(name) } else { self.result(value, text) }
     }
 
-    /// Writes a list. `name` returns an item's name, `text` the whole list for people.
+    /// Prints a list of results. `name` returns an item's name for `-o name`, and `text` formats the whole list for
+    /// human-readable output.
     ///
     /// # Errors
-    /// As [`Output::result`].
+    /// The same as [`Output::result`].
     pub fn list<T: Serialize>(
         &self,
         items: &[T],
@@ -142,7 +143,7 @@ impl Output {
         }
     }
 
-    /// Reports a change: `value` to programs, `message` to people.
+    /// Reports a change, as `value` in machine-readable formats and as `message` otherwise.
     pub fn change(&self, value: &impl Serialize, message: &str) -> Result<(), Failure> {
         if self.format.is_for_programs() {
             return self.value(value);
@@ -174,7 +175,7 @@ impl Output {
     /// Writes a text with a line break at its end, or nothing if it is empty.
     ///
     /// # Errors
-    /// As [`Output::result`].
+    /// The same as [`Output::result`].
     pub fn text(&self, text: &str) -> Result<(), Failure> {
         let text = text.trim_end();
         if text.is_empty() {
@@ -194,7 +195,7 @@ impl Output {
     /// Replaces the last `rows` rows of the terminal with `text`. Returns the number of rows that `text` takes.
     ///
     /// # Errors
-    /// As [`Output::result`].
+    /// The same as [`Output::result`].
     pub fn redraw(&self, rows: usize, text: &str) -> Result<usize, Failure> {
         let back = if rows == 0 { String::new() } else { format!("\x1b[{rows}A\r\x1b[J") };
         self.text(&format!("{back}{text}"))?;
@@ -208,7 +209,7 @@ impl Output {
         }
     }
 
-    /// Writes a warning to standard error, also with `--quiet`.
+    /// Writes a warning to standard error, even with `--quiet`.
     pub fn warning(&self, text: &str) {
         self.write_message(&format!("warning: {text}"));
     }

@@ -1,6 +1,6 @@
 //! Escapes control characters, so that a record cannot move the cursor, set the terminal's title or reverse text.
 //!
-//! Escaped are control characters, invalid UTF-8, and invisible characters that change the direction of text. They are
+//! This covers control characters, invalid UTF-8, and invisible characters that change the direction of text. They are
 //! written as `\n`, `\x1b` or `\u{9b}`.
 
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Tables without borders, with aligned numbers and colours.
+//! Formats borderless tables with right-aligned numbers and optional colours.
 
 use clap::builder::styling::{AnsiColor, Effects, Style};
 use comfy_table::{Attribute, Cell, CellAlignment, ColumnConstraint, ContentArrangement, Table, Width};
@@ -6,14 +6,14 @@ use indicatif::HumanCount;
 
 use super::screen::visible;
 
-/// What a text for people may use.
+/// The width, colour and column settings for human-readable output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutputStyle {
-    /// Additional columns.
+    /// Whether to show additional columns (`-o wide`).
     pub wide: bool,
-    /// Colours.
+    /// Whether colours are enabled.
     pub colour: bool,
-    /// The terminal's width in characters; `None` if the output is no terminal.
+    /// The terminal's width in characters; `None` if the output is not a terminal.
     pub width: Option<u16>,
 }
 
@@ -22,11 +22,11 @@ pub struct OutputStyle {
 pub enum CellColor {
     /// No colour.
     Plain,
-    /// Green.
+    /// A healthy state, shown in green.
     Good,
-    /// Yellow.
+    /// A warning, shown in yellow.
     Doubtful,
-    /// Bold red.
+    /// An error, shown in bold red.
     Bad,
 }
 
@@ -39,23 +39,23 @@ pub struct Field {
 }
 
 impl Field {
-    /// A text of that colour.
+    /// Creates a table cell that shows `text` in `colour`.
     pub fn new(colour: CellColor, text: impl Into<String>) -> Self {
         Self { text: visible(text.into().as_bytes()), colour, is_number: false }
     }
 
-    /// A number without separators, such as an offset. Its column is aligned to the right.
+    /// Creates a right-aligned table cell for a number without thousands separators, such as an offset.
     #[expect(clippy::needless_pass_by_value, reason = "numbers are small")]
     pub fn number(number: impl ToString) -> Self {
         Self { is_number: true, ..Self::new(CellColor::Plain, number.to_string()) }
     }
 
-    /// A count, with separators between thousands.
+    /// Creates a table cell for a count, with thousands separators.
     pub fn count(count: u64) -> Self {
         Self::number(HumanCount(count))
     }
 
-    /// The same text in another colour.
+    /// Returns this cell with its colour changed.
     #[must_use]
     pub fn coloured(self, colour: CellColor) -> Self {
         Self { colour, ..self }
@@ -98,7 +98,7 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Stri
 
 /// A table with colours. If the terminal is too narrow, the last column is wrapped.
 pub fn styled_table(style: OutputStyle, head: &[&str], rows: impl IntoIterator<Item = Vec<Field>>) -> String {
-    /// If the last column had to be narrower, the terminal wraps the lines instead.
+    /// The minimum width of a wrapped last column. With less room, the terminal is left to wrap whole lines.
     const LAST_COLUMN_MIN: u16 = 20;
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);

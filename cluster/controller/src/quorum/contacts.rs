@@ -1,6 +1,7 @@
-//! When this node and the other members of the quorum have last heard each other, and how long its disk takes.
+//! Tracks when this node last exchanged messages with the other quorum members, and how long its log writes take.
 //!
-//! openraft knows the same, but it answers nothing while it waits for the disk. The timers read these values instead.
+//! openraft also tracks this, but cannot be queried while it waits for the disk, so the election timers read these
+//! values instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,18 +11,19 @@ use openraft::Vote;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The last message of a leader, or the last vote that this node has granted.
+/// This node's latest contact with a leader, or with a candidate that it voted for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaderContact {
-    /// It is committed if a leader has sent it.
+    /// The sender's Raft vote (its term and node id). It is marked as committed if the sender is a leader rather than a
+    /// candidate.
     pub(super) vote: Vote<u64>,
     pub(super) at: Instant,
 }
 
-/// The writes of this node to its log.
+/// Timing of this node's writes to its Raft log.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Writes {
-    /// The duration of the last one that has ended.
+    /// The duration of the last completed write.
     pub(super) last: Duration,
     pub(super) running_since: Option<Instant>,
 }
@@ -29,13 +31,13 @@ pub(super) struct Writes {
 #[derive(Debug)]
 pub(super) struct Contacts {
     heard: Mutex<LeaderContact>,
-    /// For each member, when this leader has sent the last call that the member has accepted.
+    /// For each member, the time at which this leader sent the latest request that the member accepted.
     accepted: Mutex<BTreeMap<u64, Instant>>,
     writes: Mutex<Writes>,
-    /// Set while this node is a leader that no majority answers. It then sends nothing, so that the others elect a new
-    /// leader also if its messages still reach them.
+    /// Set while this node is a leader that gets no responses from a majority. The node then stops sending, so that the
+    /// others elect a new leader even if its messages could still reach them.
     is_muted: AtomicBool,
-    /// Set when a leader has other entries than those that this node has applied.
+    /// Set when a leader's log conflicts with entries that this node has already applied.
     is_forked: AtomicBool,
 }
 
@@ -56,7 +58,8 @@ impl Contacts {
         *self.heard.lock()
     }
 
-    /// Notes a leader or a candidate, unless a later one is known. Returns the one that was known before.
+    /// Records a message from the leader or candidate with this Raft `vote` (term and node id). The message is ignored
+    /// if a later vote is already recorded. Returns the vote that was recorded before the call.
     pub(super) fn hear(&self, vote: Vote<u64>) -> Vote<u64> {
         let mut heard = self.heard.lock();
         let before = heard.vote;
@@ -72,7 +75,7 @@ impl Contacts {
         *latest = sent_at.max(*latest);
     }
 
-    /// The members that have accepted a call of the last `time`.
+    /// The quorum members that have accepted a request which this leader sent within the last `time`.
     pub(super) fn accepting(&self, time: Duration) -> BTreeSet<u64> {
         self.accepted
             .lock()
@@ -86,7 +89,7 @@ impl Contacts {
         *self.writes.lock()
     }
 
-    /// Runs a write to the log, and notes its duration.
+    /// Runs a write to the Raft log, and notes its duration.
     pub(super) async fn timed<T>(&self, write: impl Future<Output = T>) -> T {
         let start = Instant::now();
         self.writes.lock().running_since = Some(start);
@@ -110,7 +113,8 @@ impl Contacts {
     pub(super) fn note_fork(&self) {
         if !self.is_forked.swap(true, Ordering::Relaxed) {
             tracing::error!(
-                "the controller lacks metadata that this node has applied; this node keeps it, and serves no requests"
+                "the controller lacks metadata that this node has applied; this node keeps its own copy and stops \
+                 serving requests"
             );
         }
     }

@@ -1,21 +1,20 @@
-//! The timers of the quorum: heartbeats, elections, and the demotion of a leader without a majority.
+//! The quorum's timers, which send heartbeats, start elections, and demote a leader that has lost its majority.
 //!
-//! They replace the timers of openraft 0.9.25, which has no pre-vote, draws its election timeout only once, and keeps a
-//! leader that no majority answers. Safety does not depend on them: openraft still counts the votes.
+//! They replace the timers of openraft 0.9.25, which has no pre-vote, randomises its election timeout only once, and
+//! never demotes an isolated leader. Safety does not depend on these timers, because openraft still counts the votes.
 //!
 //! ```text
-//!   voter    no message of the leader ──> pre-vote ── a majority agrees ──> votes are stored ──> election
-//!   leader   no answer of a majority ──> no controller, sends no entries ── a majority answers again ──> sends entries
+//!   voter    no message from the leader ──> pre-vote ── a majority agrees ──> votes are stored ──> election
+//!   leader   no majority responds ──> demoted, sends no entries ── a majority responds again ──> sends entries
 //! ```
 //!
-//! A voter that is cut off gets no majority in its pre-vote. Its term stays, so its return does not end the term of the
-//! leader.
+//! An isolated voter fails its pre-vote and does not raise its term, so it does not disrupt the leader when it returns.
 //!
-//! A voter that has restarted may be an older copy of itself. So an election that needs its vote first hears all
-//! voters, and waits some seconds for those that are still starting. If the copy is known to be old, or the others were
-//! away and cannot tell, it waits for them without a limit.
+//! A restarted voter may have been restored from an older copy of its store. An election that needs its vote therefore
+//! asks all voters first, and waits a few seconds for any that are still starting. If the store is known to be an older
+//! copy, or the responding voters were offline and cannot tell, the election waits indefinitely for the missing voters.
 //!
-//! No timer waits for a disk. While the disks delay a leader's heartbeats or their answers, it sends pulses.
+//! No timer waits for a disk. While slow disks delay heartbeats or their responses, the leader sends keep-alives.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +46,7 @@ use super::unelected;
 
 type Metrics = RaftMetrics<u64, Member>;
 
-/// The timers of one node.
+/// Runs one node's Raft heartbeat and election timers.
 pub(super) struct Elections {
     raft: Raft<TypeConfig>,
     network: Network,
@@ -55,24 +54,26 @@ pub(super) struct Elections {
     published: watch::Receiver<VersionedImage>,
     /// The active controller.
     leader: watch::Sender<Option<NodeId>>,
-    /// Until then this node sends nothing as a leader.
+    /// Until this time, the node sends no messages as leader, so that another voter can take over.
     aside_until: watch::Sender<Instant>,
     started_at: Instant,
     has_known_leader: AtomicBool,
     pub(super) generations: GenerationTracker,
-    /// As [`PreVotes::why_waiting`] at the last pre-vote that has failed.
+    /// The explanation for operators of why the last pre-vote failed, from [`PreVotes::why_waiting`].
     pub(super) why_waiting: watch::Sender<Option<String>>,
 }
 
-/// What the timers remember.
+/// State that the timer loop keeps between iterations.
 struct Timers {
     next_heartbeat: Instant,
-    /// When this node has started, has last led, or has last asked for a pre-vote.
+    /// The start of the election timeout: when this node started, last led, or last requested a pre-vote, whichever is
+    /// latest.
     waits_since: Instant,
     draw: u8,
-    /// The elections that this node has called since it last knew a leader.
+    /// The number of elections that this node has started since it last knew a leader.
     attempts: u32,
-    /// Until then a leader sends entries although no majority has answered.
+    /// Until this time, this leader keeps sending entries even without responses from a majority, which gives the
+    /// voters time to respond. Afterwards, a leader without a majority stops sending.
     trial_until: Instant,
 }
 
@@ -98,8 +99,8 @@ impl Elections {
         }
     }
 
-    /// Keeps this leader silent for long enough that the other voters elect one of them. If they do not, it leads
-    /// again.
+    /// Stops this leader from sending Raft messages for three election timeouts, so that the other voters can elect a
+    /// new leader. If they do not, this node resumes leading.
     pub(super) fn step_aside(&self) {
         self.aside_until.send_replace(Instant::now() + 3 * self.timings.election);
     }
@@ -108,7 +109,7 @@ impl Elections {
         self.leader.subscribe()
     }
 
-    /// Runs until Raft stops.
+    /// Runs the Raft heartbeat and election timers until Raft stops.
     pub(super) async fn run(self: Arc<Self>) {
         tokio::select! {
             () = self.keep_time() => {}
@@ -153,7 +154,7 @@ impl Elections {
     /// Reports that Raft has stopped.
     async fn finish(&self) {
         let mut changes = self.raft.metrics();
-        // An error means that the last metrics are there.
+        // An error means that the channel is closed and already holds the final metrics.
         let _ = changes.wait_for(|metrics| metrics.running_state.is_err()).await;
         let metrics = changes.borrow().clone();
         self.publish(None, &metrics);
@@ -162,7 +163,7 @@ impl Elections {
         }
     }
 
-    /// Returns when to look again.
+    /// Runs the leader's timers once. Returns the time of the next check.
     async fn lead(&self, metrics: &Metrics, timers: &mut Timers) -> Instant {
         let now = Instant::now();
         let membership = metrics.membership_config.membership();
@@ -203,14 +204,15 @@ impl Elections {
         timers.next_heartbeat
     }
 
-    /// Grants a vote that makes this node a follower. Returns when to look again; `None` if Raft has stopped.
+    /// Turns this node into a follower by granting `vote`, which must be later than the node's current Raft vote.
+    /// Returns the time of the next timer check, or `None` if Raft has stopped.
     async fn step_down(&self, vote: Vote<u64>, metrics: &Metrics) -> Option<Instant> {
         self.publish(None, metrics);
         self.raft.vote(VoteRequest::new(vote, self.last_entry())).await.ok()?;
         Some(Instant::now() + self.timings.heartbeat)
     }
 
-    /// Returns when to look again; `None` if Raft has stopped.
+    /// Runs a follower's timers once. Returns the time of the next check, or `None` if Raft has stopped.
     async fn follow(&self, metrics: &Metrics, timers: &mut Timers) -> Option<Instant> {
         let contacts = &self.network.contacts;
         let membership = metrics.membership_config.membership();
@@ -227,7 +229,7 @@ impl Elections {
             timers.attempts = 0;
         }
 
-        // A node that has replaced another finds the other as a voter in old entries.
+        // Old entries may list this node id as a voter with the store of the node that this one replaced.
         let store_id = self.network.me.store_id;
         let is_me =
             |id: u64| id == metrics.id && membership.get_node(&id).is_some_and(|member| member.store_id == store_id);
@@ -252,7 +254,7 @@ impl Elections {
         Some(next_check)
     }
 
-    /// Holds the pre-vote.
+    /// Runs a pre-vote, and returns whether this node may start an election.
     async fn may_campaign(&self, membership: &Membership<u64, Member>) -> bool {
         if self.network.contacts.is_forked() {
             return false;
@@ -263,7 +265,8 @@ impl Elections {
             self.call_voters(membership, async |voter| Some(self.weigh(voter.to, self.pre_vote(&voter).await?)));
         let mut votes = PreVotes::of(membership.get_joint_config().clone());
         loop {
-            // The own stamp is read after each reply, which may know a later one than this node had before the call.
+            // Read this node's store generation again after each reply, because it may have advanced since the request
+            // was sent, and the reply may already contain the newer value.
             votes.add(me.node_id.get(), Some(self.weigh(me, self.reply(true))));
             if is_majority(membership, &votes.trusted()) {
                 return true;
@@ -290,11 +293,11 @@ impl Elections {
             .then(|| u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Calls an election, unless this node has heard of another leader or candidate since `heard`. Returns whether it
-    /// has.
+    /// Starts an election and returns true. Returns false without starting one if this node's disk is too slow to
+    /// respond, or if a leader or candidate has contacted this node since the contact `heard`.
     ///
-    /// openraft waits only briefly for a vote, and a slow disk takes longer to store one. So the voters are first asked
-    /// without openraft. They then grant its request for the same vote without a write.
+    /// openraft waits only briefly for a vote, and a slow disk needs longer to store one. The votes are therefore first
+    /// requested outside openraft. The voters can then grant openraft's request for the same vote without a write.
     async fn campaign(
         &self,
         membership: &Membership<u64, Member>,
@@ -303,7 +306,7 @@ impl Elections {
     ) -> Result<bool, Fatal<u64>> {
         let contacts = &self.network.contacts;
         let state = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
-        // A node that waits for its own disk leaves the election to another one.
+        // A node that is waiting for its own disk leaves the election to another voter.
         let Ok(term) = timeout(self.timings.vote_call, state).await else { return Ok(false) };
         if contacts.heard() != heard {
             return Ok(false);
@@ -311,7 +314,7 @@ impl Elections {
 
         let vote = Vote::new(term? + 1, self.network.me.node_id.get());
         let last = self.last_entry();
-        // Also after a refusal the election follows: it is how openraft learns of a later term.
+        // The election starts even if the votes are refused, because that is how openraft learns of a later term.
         self.ask_voters(membership, async |voter| {
             network::ask_for_vote(&voter, vote, last, self.timings.vote_call + slack).await
         })
@@ -343,8 +346,8 @@ impl Elections {
             .collect()
     }
 
-    /// Asks all other voters. Returns as soon as those that agree, and this node, are a majority. Returns false if they
-    /// are none.
+    /// Asks all other voters. Returns true as soon as the voters that agree form a majority together with this node,
+    /// and false if they never do.
     async fn ask_voters<F: Future<Output = bool>>(
         &self,
         membership: &Membership<u64, Member>,
@@ -388,7 +391,8 @@ impl Elections {
         }
     }
 
-    /// Answers a pre-vote: it is granted if this node has no leader, and no entry that the caller lacks.
+    /// Handles a pre-vote request, in which a candidate asks whether it would get this node's vote. This node agrees if
+    /// it knows no live leader and the candidate's log is at least as up to date as its own.
     pub(super) fn answer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
         let call: PreVoteCall = parse(&request.body)?;
         network::check_candidate(&self.raft, request.from, call.last)?;
@@ -426,7 +430,7 @@ impl Elections {
         if is_new && metrics.membership_config.membership().nodes().count() > 1 && metrics.running_state.is_ok() {
             match leader {
                 Some(leader) => tracing::info!(term = metrics.current_term, "node {leader} is the controller"),
-                None => tracing::warn!(term = metrics.current_term, "this node reaches no controller"),
+                None => tracing::warn!(term = metrics.current_term, "this node cannot reach a controller"),
             }
         }
         let applied = metrics.last_applied.map_or(0, |id| id.index);

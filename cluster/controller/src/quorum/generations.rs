@@ -1,9 +1,9 @@
-//! Stamps show that the store of a voter is an older copy, also if the metadata has not changed since that copy was
-//! made.
+//! Detects that a voter's store was restored from an older copy, even if the metadata has not changed since the copy
+//! was made.
 //!
-//! A running voter saves a higher stamp at each heartbeat interval, and tells it to the others only when it is on its
-//! disk. They save it with their own. So no crash leaves a store with a lower stamp than the one that another store has
-//! for it.
+//! A running voter raises a counter on its disk, the store generation, at each heartbeat interval. It announces the new
+//! value only after saving it, and the other voters save it along with their own. A crash therefore never leaves a
+//! store with a lower generation than its peers have recorded for it; only an older copy has one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,35 +18,38 @@ use uuid::Uuid;
 
 use super::log_store::{Failure, blocking};
 
-/// A moment in the life of a store.
+/// A counter that a voter keeps raising in its store, so that an older copy of the store can be recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct StoreGeneration {
-    /// The registration of the process that has saved the stamp. An older copy gets a new one only when it has caught
-    /// up.
+    /// The broker epoch of the process that saved this generation. A node that was restored from an older copy of its
+    /// store gets a new epoch only after it has caught up, so a restart cannot hide the older copy.
     pub(super) broker_epoch: u64,
-    /// The number of stamps that this process has saved before.
+    /// A counter that the process increments each time it saves the store generation. It orders the generations within
+    /// one broker epoch.
     pub(super) count: u64,
 }
 
-/// The last known stamp of each store, by its id.
+/// The last known generation counter of each voter's metadata store, by store id.
 pub(super) type StoreGenerations = BTreeMap<Uuid, StoreGeneration>;
 
-/// Keeps stamps from occupying a slow disk. One stalled write does not count, because a snapshot of the machine causes
-/// one.
+/// Spaces out the periodic writes of the store generation counter, so that they do not keep a slow disk busy. One slow
+/// write alone does not lengthen the pause, because a snapshot of the machine can cause it.
 #[derive(Debug, Default)]
 pub(crate) struct GenerationPacing {
     last_write: Duration,
 }
 
 impl GenerationPacing {
-    /// The pause after a write of this duration: `interval`, or 20 times the shorter of the last two writes.
+    /// How long to wait before saving the store generation again, after a save that took `write`. The pause is 20 times
+    /// the shorter of the last two writes, and at least `interval`.
     pub(crate) fn pause_after(&mut self, write: Duration, interval: Duration) -> Duration {
         let before = std::mem::replace(&mut self.last_write, write);
         interval.max(20 * write.min(before))
     }
 }
 
-/// The stamps of one node.
+/// Tracks the generation counters of this node's and its peers' metadata stores, which reveal a store that was restored
+/// from an older copy.
 pub(crate) struct GenerationTracker {
     kv: Arc<KvStore>,
     state: Mutex<State>,
@@ -54,18 +57,19 @@ pub(crate) struct GenerationTracker {
 
 struct State {
     known: StoreGenerations,
-    /// The last stamp that this process has saved.
+    /// The latest value of this node's store generation counter that this process has written to disk.
     own: Option<StoreGeneration>,
 }
 
 impl GenerationTracker {
     pub(super) async fn load(kv: Arc<KvStore>) -> Result<Self, Failure> {
         let saved = blocking(&kv, KvStore::generations).await?;
-        let known = saved.map(|bytes| codec::decode("the stamps", &bytes)).transpose()?.unwrap_or_default();
+        let known = saved.map(|bytes| codec::decode("the store generations", &bytes)).transpose()?.unwrap_or_default();
         Ok(Self { kv, state: Mutex::new(State { known, own: None }) })
     }
 
-    /// The stamp to tell the other voters; `None` until this process has saved one.
+    /// This node's store generation, which it announces so that the other voters can later detect a store restored from
+    /// an older copy. `None` until this process has saved a generation.
     pub(crate) fn own(&self) -> Option<StoreGeneration> {
         self.state.lock().own
     }
@@ -74,12 +78,13 @@ impl GenerationTracker {
         self.state.lock().known.clone()
     }
 
-    /// Notes the stamp that another store has told. The next [`GenerationTracker::renew`] saves it.
+    /// Records the generation that another store has announced. The next [`GenerationTracker::renew`] saves it.
     pub(crate) fn note(&self, store_id: Uuid, generation: StoreGeneration) {
         self.state.lock().known.insert(store_id, generation);
     }
 
-    /// Saves the next stamp of this store, and the known ones of `members`. Only one call may run at a time.
+    /// Increments this node's store generation counter, and writes it to disk together with the last known counters of
+    /// the stores in `members`. Calls must not overlap.
     ///
     /// # Errors
     /// [`QuorumError::Stopped`] if the store cannot be written.

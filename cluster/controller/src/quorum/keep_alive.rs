@@ -1,5 +1,5 @@
-//! Pulses keep a leader in office while the disks delay its heartbeats or their answers. A member answers them from
-//! memory.
+//! Keep-alive messages, which prevent an election while slow disks delay the leader's Raft heartbeats or the responses
+//! to them. A member responds to a keep-alive without accessing its disk.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,9 @@ use super::network::Network;
 use super::raft::{TypeConfig, VoteRecord};
 use super::raft_config::RaftTimeouts;
 
-/// While this node leads, sends pulses to the members that have missed a heartbeat.
+/// While this node leads the metadata quorum, sends a keep-alive to each member that has not acknowledged any request
+/// sent in the last 1.5 Raft heartbeat intervals. Keep-alives need no disk access, so a slow disk does not cause an
+/// election. None are sent while this leader is muted to let another voter take over.
 pub(super) async fn send_keep_alives(raft: &Raft<TypeConfig>, network: &Network, timings: &RaftTimeouts) {
     let contacts = &network.contacts;
     let keep_alive = async |member: PeerClient, vote: VoteRecord| {

@@ -23,14 +23,14 @@ use super::raft::{EntryRecord, LogIdRecord, TypeConfig, VoteRecord};
 /// large topic.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// An error of the storage. It stops openraft until the node restarts.
+/// A storage error. It stops openraft until the node restarts.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     #[error(transparent)]
     Storage(#[from] tidegate_storage::Error),
     #[error(transparent)]
     Codec(#[from] CodecError),
-    #[error("the work was not finished: {0}")]
+    #[error("a metadata storage task did not finish: {0}")]
     Blocking(String),
 }
 
@@ -40,8 +40,8 @@ impl Failure {
     }
 }
 
-/// Only its blocking threads are used. Those of the node's runtime can all be waiting for a slow disk, and a vote
-/// must not queue behind them.
+/// A separate runtime that is used only for its blocking threads. The main runtime's blocking threads can all be
+/// waiting for a slow disk, and a vote must not queue behind them.
 static STORE_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
     Builder::new_current_thread().thread_name("tidegate-raft").build().expect("a runtime without I/O opens nothing")
 });
@@ -63,7 +63,7 @@ where
     }
 }
 
-/// The log. Clones share the same store.
+/// The Raft log on disk. Clones share the same store.
 #[derive(Clone)]
 pub(super) struct LogStore {
     kv: Arc<KvStore>,
@@ -142,8 +142,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         saved.map_err(|failure| failure.on(ErrorSubject::Vote, ErrorVerb::Write))
     }
 
-    /// A former leader does not continue its term, because its store may be an older copy. It would then write other
-    /// entries under ids that its followers already have.
+    /// Reads the stored vote, without letting a restarted leader resume its term. Its store may have been restored from
+    /// an older copy, and it would then write different entries under log ids that its followers already have.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = blocking(&self.kv, |kv| -> Result<_, Failure> {
             let Some(vote) = kv.vote()? else {
@@ -204,7 +204,7 @@ pub(super) fn encode_entry(entry: Entry<TypeConfig>) -> LogRecord {
 pub(super) fn decode_entry(record: &LogRecord) -> Result<Entry<TypeConfig>, Failure> {
     let entry = Entry::from(codec::decode::<EntryRecord>("a log entry", &record.value)?);
     if entry.log_id.index != record.index {
-        let reason = format!("it says it is entry {} and stands at {}", entry.log_id.index, record.index);
+        let reason = format!("it has index {} but is stored at index {}", entry.log_id.index, record.index);
         return Err(CodecError::Malformed { what: "a log entry", reason }.into());
     }
     Ok(entry)

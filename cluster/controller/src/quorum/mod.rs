@@ -6,7 +6,7 @@
 //! | `raft` | openraft's types, and their stored form |
 //! | `log_store`, `state_machine` | openraft's storage, with `storage::kv` |
 //! | `network` | openraft's calls to other nodes, with [`tidegate_cluster::peer`] |
-//! | `elections`, `pre_votes`, `keep_alive`, `contacts`, `unelected` | when a leader is elected, and when it steps down |
+//! | `elections`, `pre_votes`, `keep_alive`, `contacts`, `unelected` | electing a leader, and stepping down |
 //! | `generations` | recognising an older copy of a voter's store |
 //! | [`sole_voter`] | recovery after the majority is lost |
 

@@ -1,10 +1,11 @@
-//! The messages of a pre-vote, and their count. It has no clock and does no I/O.
+//! Defines the pre-vote messages and counts the replies. A pre-vote asks whether an election could succeed, without
+//! raising the term. This module reads no clock and does no I/O.
 //!
-//! | a voter that agrees | counts |
+//! | if the voter | its agreement counts |
 //! |---|---|
-//! | has known a leader since its start | at once |
-//! | has restarted | when all were asked, and none is ahead; it waits some seconds for voters that do not answer |
-//! | is an older copy, or may be one that the others missed | when all have answered, and none is ahead |
+//! | has known a leader since it started | immediately |
+//! | has restarted | once all voters were asked and no log is ahead; missing voters get a few seconds |
+//! | has an older copy of its store, or nobody can rule that out | once all voters have replied and no log is ahead |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,48 +30,51 @@ pub(super) struct PreVoteReply {
     pub(super) granted: bool,
     #[serde(default)]
     pub(super) last: Option<LogIdRecord>,
-    /// The time since the voter's start in ms, if it has known no leader since.
+    /// Milliseconds since the voter started; `None` once it has known a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restarted_ms: Option<u64>,
-    /// The stamp of the voter's store, and those that it has for the others.
+    /// The generation counters that the voter has saved for its own and the other metadata stores. They reveal a store
+    /// that was restored from an older copy.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) generations: StoreGenerations,
     #[serde(default)]
     pub(super) view: VoterView,
 }
 
-/// What a voter knows of itself and of the nodes that were away.
+/// A voter's own startup state, and the nodes that are offline according to its metadata.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct VoterView {
-    /// Whether it has not caught up with a controller since its start.
+    /// True until the voter has caught up with a controller for the first time since it started.
     pub(super) is_starting: bool,
-    /// The version of its metadata.
+    /// The voter's metadata version.
     pub(super) version: u64,
-    /// The nodes that are fenced in it.
+    /// The nodes that are fenced in the voter's metadata.
     pub(super) offline: BTreeSet<u64>,
-    /// Those of them that have registered again, and are starting.
+    /// The nodes in `offline` that have registered again and are starting.
     pub(super) registered: BTreeSet<u64>,
 }
 
-/// What the reply of one voter means.
+/// One voter's pre-vote reply, as evaluated by the candidate.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PreVote {
     pub(super) agrees: bool,
-    /// Whether its log is ahead of the candidate's.
+    /// Whether the voter's log is ahead of the candidate's.
     pub(super) is_ahead: bool,
-    /// Whether its log ends before a registration with which it has gone online.
+    /// Whether the voter's Raft log lacks the voter's own registration. A node goes online only after applying its
+    /// registration, so for a voter that went online this proves that the log has lost entries.
     pub(super) lacks_registration: bool,
-    /// As [`PreVoteReply::restarted_ms`].
+    /// Milliseconds since the voter started; `None` once it has known a leader.
     pub(super) restarted_ms: Option<u64>,
     pub(super) store_id: Uuid,
     pub(super) generations: StoreGenerations,
     pub(super) view: VoterView,
 }
 
-/// The replies by voter, the candidate included. `None` is a voter that has not answered in time.
+/// The replies to one pre-vote, by voter and including the candidate. `None` means that a voter did not respond in
+/// time.
 #[derive(Debug)]
 pub(super) struct PreVotes {
-    /// The voters and, while they are being changed, the new ones.
+    /// The set of voters or, during a membership change, both the old and the new set.
     configs: Vec<BTreeSet<u64>>,
     replies: BTreeMap<u64, Option<PreVote>>,
 }
@@ -84,13 +88,15 @@ impl PreVotes {
         self.replies.insert(voter, vote);
     }
 
-    /// The voters whose agreement counts at once.
+    /// The voters whose granted pre-vote counts without waiting for the other replies, because they have known a leader
+    /// since they started and their stores cannot be older copies.
     pub(super) fn trusted(&self) -> BTreeSet<u64> {
         self.select(|vote| vote.agrees && vote.restarted_ms.is_none() && !self.may_be_old(vote))
     }
 
-    /// The voters whose agreement counts when all were asked. A voter that has restarted waits for missing ones until
-    /// `grace` has passed.
+    /// The voters whose granted pre-vote counts after all voters have replied or timed out. A restarted voter counts
+    /// only if no voter's log is ahead of the candidate's. If replies are missing, it must also have been running for
+    /// `grace`, and its store must not be suspected of being an older copy.
     pub(super) fn after_all_replies(&self, grace: Duration) -> BTreeSet<u64> {
         let is_any_ahead = self.replies.values().flatten().any(|vote| vote.is_ahead);
         let is_any_missing = self.replies.values().any(Option::is_none);
@@ -103,7 +109,8 @@ impl PreVotes {
         voters
     }
 
-    /// Names the voters that may be older copies and the missing ones, if there are both.
+    /// Explains to the operator why the election is blocked, if a voter's store may be an older copy and other voters
+    /// have not replied.
     pub(super) fn why_waiting(&self) -> Option<String> {
         let named = |voters: BTreeSet<u64>| {
             (!voters.is_empty()).then(|| name_nodes(&voters.into_iter().map(NodeId::new).collect::<BTreeSet<_>>()))
@@ -115,17 +122,18 @@ impl PreVotes {
             None => {
                 let unverified = named(self.select(|vote| self.is_unverified(vote)))?;
                 format!(
-                    "{unverified} has restarted, and the voters that answer were away and cannot tell whether its data is current"
+                    "{unverified} has restarted, and the responding voters were offline and cannot tell whether its \
+                     data is current"
                 )
             }
         };
         Some(format!(
-            "{reason}, so the election waits for {missing}. If that cannot return, stop all nodes and run \
-             `tidegate log repair --quorum DATA_DIR` on the node with the latest data"
+            "{reason}, so the election waits for {missing}. If a missing node cannot be brought back, stop all nodes \
+             and run `tidegate log repair --quorum DATA_DIR` on the node with the latest data"
         ))
     }
 
-    /// The voters that have not answered so far.
+    /// The voters that have not responded so far.
     fn missing(&self) -> BTreeSet<u64> {
         &self.configs.iter().flatten().copied().collect() - &self.select(|_| true)
     }
@@ -138,15 +146,16 @@ impl PreVotes {
         self.is_old(vote) || self.is_unverified(vote)
     }
 
-    /// Whether a voter that has restarted may have committed entries with the missing voters alone, while all that
-    /// answer were away. Their stamps would then not show that it is an older copy.
+    /// Whether a restarted voter could have been restored from an older copy of its store without the responding voters
+    /// noticing. For example, nodes 2 and 3 may have committed entries while node 1 was offline. If node 2 restarts and
+    /// node 3 does not respond, node 1 cannot tell whether node 2 still has those entries.
     fn is_unverified(&self, vote: &PreVote) -> bool {
         let views = self.replies.values().flatten().map(|vote| &vote.view);
         let Some(latest) = views.max_by_key(|view| view.version).filter(|_| vote.view.is_starting) else {
             return false;
         };
 
-        // A node that has registered while all missing voters were offline has not been away for longer than they.
+        // A node that registered while all missing voters were offline is at least as current as they are.
         let missing = self.missing();
         let fenced = &latest.offline - &latest.registered;
         let away = if missing.is_subset(&fenced) { &fenced } else { &latest.offline };
@@ -156,7 +165,9 @@ impl PreVotes {
         others.is_subset(away) && self.has_majority(&(&missing | &own))
     }
 
-    /// Whether the store of a voter may have forgotten entries that it has acknowledged.
+    /// Whether a voter's metadata store appears to be an older copy, which may lack entries that the voter has
+    /// acknowledged. True if its log lacks its own registration, or if another voter has seen a higher value of the
+    /// store's generation counter.
     fn is_old(&self, vote: &PreVote) -> bool {
         let own = vote.generations.get(&vote.store_id);
         vote.lacks_registration
@@ -184,7 +195,7 @@ mod tests {
 
     const GRACE: Duration = Duration::from_secs(5);
 
-    /// `counts` has the stamps that the voter knows for the stores 1 and 2.
+    /// `counts` holds the generations that the voter knows for stores 1 and 2.
     fn agreement(voter: u128, counts: [u64; 2]) -> PreVote {
         let generations = (1..)
             .zip(counts)
@@ -218,7 +229,7 @@ mod tests {
         }
     }
 
-    /// Node 1 has the latest metadata. All that answer have waited long for the others.
+    /// Node 1 has the latest metadata. All responding voters are past their grace period.
     #[test]
     fn a_restarted_voter_needs_one_that_was_not_away() {
         for (voters, answering, is_starting, offline, registered, counts) in [
@@ -245,7 +256,7 @@ mod tests {
         }
     }
 
-    /// Node 2 is the older copy. It is the candidate or not, and has waited long or has heard a leader.
+    /// Node 2 has the older copy. It may be the candidate, and is past its grace period or has heard from a leader.
     #[test]
     fn an_older_copy_counts_only_when_all_have_answered() {
         let copies = [

@@ -30,7 +30,7 @@ pub struct Member {
     /// The address for its peers, `host:port`; `None` if the node accepts no peers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_address: Option<String>,
-    /// The id of the store that contains its votes.
+    /// The id of the member's metadata store, which holds its Raft votes and log.
     pub store_id: Uuid,
 }
 
@@ -72,7 +72,8 @@ impl From<VoteRecord> for Vote<u64> {
     }
 }
 
-/// The members. While the voters change there are two sets of them. A node that is in no set is a learner.
+/// The stored form of the quorum's membership. During a change there are two sets of voters. A member that is in no set
+/// is a learner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MembershipRecord {
     voters: Vec<BTreeSet<u64>>,
@@ -101,7 +102,7 @@ pub(super) struct EntryRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum PayloadRecord {
-    /// The first entry of a new leader.
+    /// The no-op entry with which a new leader starts its term.
     Blank,
     Command(Command),
     Membership(MembershipRecord),
@@ -139,7 +140,7 @@ pub(super) struct AppliedRecord {
     membership: MembershipRecord,
 }
 
-/// The stored form of [`StoredRaftState`].
+/// The last applied log id and the membership at that entry, in openraft's types.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct StoredRaftState {
     pub(super) last_applied: Option<LogId<u64>>,

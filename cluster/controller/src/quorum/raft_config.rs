@@ -10,18 +10,18 @@ use tidegate_types::ClusterId;
 /// Timeouts of the quorum, by the monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftTimeouts {
-    /// The interval between two heartbeats of the leader.
+    /// The interval between the quorum leader's Raft heartbeats.
     pub heartbeat: Duration,
-    /// The voter with the lowest id calls an election if it has heard nothing from the leader for this time. The others
-    /// wait longer.
+    /// The base election timeout: how long the follower with the lowest node id waits without a message from the leader
+    /// before it starts an election. Voters with higher ids wait longer, which avoids split votes.
     pub election: Duration,
-    /// For the answer to a request for a vote, including the connection.
+    /// The timeout of a vote request, including the time to connect.
     pub vote_call: Duration,
-    /// For sending a part of a snapshot, and for installing the snapshot after the last one.
+    /// The timeout for sending one part of a snapshot, and for installing the snapshot after the last part.
     pub snapshot_call: Duration,
-    /// For a command, until [`QuorumError::Timeout`].
+    /// The time after which a proposed command fails with [`QuorumError::Timeout`].
     pub propose: Duration,
-    /// For a sole voter to become the leader when it starts.
+    /// How long a sole voter may take to become the leader at startup.
     pub start: Duration,
 }
 
@@ -32,7 +32,8 @@ impl Default for RaftTimeouts {
 }
 
 impl RaftTimeouts {
-    /// Timeouts in proportion to that of an election: a sixth of it between heartbeats, and a third for a vote.
+    /// Derives all Raft timeouts from the election timeout. For example, 600 ms gives a heartbeat interval of 100 ms
+    /// and a vote request timeout of 200 ms.
     pub fn with_election(election: Duration) -> Self {
         Self {
             heartbeat: election / 6,
@@ -44,39 +45,39 @@ impl RaftTimeouts {
         }
     }
 
-    /// The time after the last message of the leader in which a voter refuses to vote. It ends before the first voter
-    /// calls an election.
+    /// How long a voter refuses to vote after the leader's last message. This is shorter than any election timeout.
     pub(super) fn lease(&self) -> Duration {
         self.election - self.heartbeat / 2
     }
 
-    /// How long a voter that has restarted waits for voters that do not answer, before it takes part in an election
+    /// How long a voter that has restarted waits for voters that do not respond, before it takes part in an election
     /// without them.
     pub(super) fn start_grace(&self) -> Duration {
         self.election * 8
     }
 
-    /// The time without a message of the leader after which a voter calls an election. `rank` counts the other voters
-    /// with lower ids, without the leader. `draw` is random. The ranges of two ranks do not overlap.
+    /// How long a voter waits without a message from the leader before it starts an election. `rank` is the number of
+    /// voters with lower ids, excluding the leader, and `draw` is random jitter. Different ranks never get the same
+    /// timeout.
     pub(super) fn election_after(&self, rank: usize, draw: u8) -> Duration {
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         self.election + 2 * self.heartbeat * rank + self.heartbeat * 3 / 2 * u32::from(draw) / u32::from(u8::MAX)
     }
 
-    /// The time without an answer of a majority after which a leader is no controller any more.
+    /// How long a leader may go without responses from a majority before it stops acting as the controller.
     pub(super) fn demotion(&self) -> Duration {
         2 * self.lease()
     }
 
-    /// The time that an election may take besides the network: each of its steps waits for a disk, which this node
-    /// knows by its `last_write`. It grows with the number of `attempts` that have elected nobody.
+    /// Extra time allowed for the disk writes of an election, estimated from the duration of this node's `last_write`.
+    /// It grows with the number of failed `attempts`.
     pub(super) fn slack(&self, last_write: Duration, attempts: u32) -> Duration {
         let backoff = self.election * ((1 << attempts.clamp(1, 4)) / 2 - 1);
         (4 * last_write + backoff).min(32 * self.election)
     }
 
-    /// The duration of one write after which the disk of a leader counts as stalled. The leader then lets the others
-    /// elect one of them.
+    /// How long one write may take before the leader's disk counts as stalled. The leader then lets the other voters
+    /// elect a new leader.
     pub(super) fn stall(&self, last_write: Duration) -> Duration {
         8 * self.election + self.slack(last_write, 0)
     }
@@ -97,12 +98,12 @@ impl RaftTimeouts {
     }
 }
 
-/// When a snapshot replaces old entries of the log.
+/// Settings for when to take a snapshot and remove old entries from the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftSnapshotPolicy {
-    /// Entries after which a snapshot is made and old entries are removed.
+    /// The number of new entries that triggers a snapshot and the removal of old entries.
     pub snapshot_after: u64,
-    /// Entries that are kept although the snapshot contains them, for nodes that are a little behind.
+    /// The number of log entries kept after a snapshot, so that slightly lagging nodes can catch up without it.
     pub keep: u64,
 }
 
@@ -112,17 +113,14 @@ impl Default for RaftSnapshotPolicy {
     }
 }
 
-/// What a node with an empty store does.
+/// How a node with an empty metadata store gets into a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// It creates a cluster of one voter. The caller draws both values at random. Later starts ignore them.
-    NewCluster {
-        /// The id of the cluster.
-        cluster_id: ClusterId,
-        /// The secret of the cluster.
-        secret: ClusterSecret,
-    },
-    /// It waits until a cluster adds it, or until [`RaftQuorum::create_cluster`](super::RaftQuorum::create_cluster) is called.
+    /// The node creates a cluster with itself as the only voter. The caller generates both values at random, and later
+    /// starts ignore them.
+    NewCluster { cluster_id: ClusterId, secret: ClusterSecret },
+    /// The node waits until a cluster adds it, or until
+    /// [`RaftQuorum::create_cluster`](super::RaftQuorum::create_cluster) is called.
     WaitToBeAdded,
 }
 
@@ -131,25 +129,24 @@ pub enum Bootstrap {
 pub struct RaftConfig {
     /// The address of this node for its peers; `None` if it accepts no peers.
     pub peer_address: Option<String>,
-    /// What to do with an empty store.
+    /// Whether the node creates a cluster or waits to be added, if its metadata store is empty.
     pub first_start: Bootstrap,
-    /// Timeouts.
     pub timings: RaftTimeouts,
     /// When a snapshot replaces old entries of the log.
     pub compaction: RaftSnapshotPolicy,
 }
 
 impl RaftConfig {
-    /// The same configuration for openraft.
+    /// Converts this configuration to openraft's.
     pub(super) fn to_openraft(&self) -> Result<Config, QuorumError> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let lease = self.timings.lease();
         let heartbeat = self.timings.heartbeat;
         let config = Config {
             cluster_name: "tidegate".to_owned(),
-            // The module `elections` sends heartbeats and calls elections. openraft 0.9.25 still uses these three
-            // values: the first as the timeout of a call with entries, the second as that of a vote, the third as the
-            // lease.
+            // The `elections` module sends heartbeats and starts elections. openraft 0.9.25 still uses the heartbeat
+            // interval as the timeout of an append request, the minimum election timeout as the timeout of a vote, and
+            // the maximum as the leader lease.
             enable_heartbeat: false,
             enable_elect: false,
             heartbeat_interval: millis(lease - heartbeat),

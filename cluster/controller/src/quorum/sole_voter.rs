@@ -1,8 +1,8 @@
-//! Makes a stopped node the only voter of its cluster, after the majority of the voters was lost for good.
+//! Makes a stopped node the only voter of its cluster, after a majority of the voters was permanently lost.
 //!
-//! The store gets a new id first. The former voters then take it for a lost one, and it takes them for lost ones, so
-//! neither can change the other's log. Two entries follow: the new members, and [`Command::RecoverFrom`]. The next
-//! start commits them. An interrupted change is made again from its beginning.
+//! The store first gets a new id. This node and the former voters then regard each other's stores as lost, so neither
+//! side can change the other's log. Two entries are then appended, the new membership and [`Command::RecoverFrom`], and
+//! the next start commits them. If the procedure is interrupted, it is repeated from the beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,16 +19,15 @@ use uuid::Uuid;
 use super::log_store::{Failure, decode_entry, encode_entry};
 use super::raft::{AppliedRecord, Member, StoredRaftState, TypeConfig, VoteRecord};
 
-/// What a node knows of its cluster, and what is missing if it goes on alone.
+/// A recovery plan: the node's view of its cluster, and the data that is missing if the node continues alone.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// The node.
     pub node_id: NodeId,
-    /// The other members.
+    /// The quorum's members other than the node that becomes the only voter.
     pub others: Vec<NodeId>,
-    /// The last version of the metadata that the node has. Later changes are lost.
+    /// The latest metadata version that this node has. The recovery loses all later changes.
     pub metadata_version: u64,
-    /// The number of partitions whose replica on this node was in sync in that version.
+    /// The number of partitions whose replica on this node was in sync at `metadata_version`.
     pub in_sync: usize,
     /// The partitions whose replica on this node was not in sync.
     pub behind: Vec<TopicPartition>,
@@ -39,19 +38,20 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Reads the store. Entries that the node has not applied count too, because it will commit them.
+    /// Builds the recovery plan from the metadata store. Log entries that are not applied yet count too, because the
+    /// node will commit them.
     ///
     /// # Errors
-    /// [`QuorumError::Start`] if the store cannot be read, or the node is no member or the only voter already.
+    /// [`QuorumError::Start`] if the store cannot be read, or the node is not a member or is already the only voter.
     pub fn read(kv: &KvStore) -> Result<Self, QuorumError> {
         let (state, progress) = replay(kv).map_err(refused)?;
         let node_id = kv.node_id();
         let membership = progress.membership.membership();
         let Some(own) = membership.get_node(&node_id.get()) else {
-            return Err(refused("the node is no member of a cluster"));
+            return Err(refused("the node is not a member of a cluster, so it has no quorum to recover"));
         };
         if membership.voter_ids().eq([node_id.get()]) && own.store_id == kv.store_id() {
-            return Err(refused("the node is the only voter already; start it"));
+            return Err(refused("the node is the only voter already; start it normally"));
         }
 
         let vote = kv
@@ -88,8 +88,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Changes the store, which gets `store_id`. The other members become learners with lost stores, which an operator
-    /// replaces or removes.
+    /// Applies the plan, and gives the store the id `store_id`. The other members become learners whose stores count as
+    /// lost, and an operator must replace or remove them.
     ///
     /// # Errors
     /// [`QuorumError::Start`] if the store cannot be written.
@@ -115,7 +115,7 @@ impl Plan {
     }
 }
 
-/// The state after all entries of the log.
+/// Replays the whole Raft log, and returns the resulting metadata and Raft state.
 fn replay(kv: &KvStore) -> Result<(MetadataState, StoredRaftState), Failure> {
     let applied =
         kv.applied()?.map(|applied| codec::decode::<AppliedRecord>("the applied position", &applied)).transpose()?;

@@ -50,7 +50,7 @@ impl StateMachine {
         Ok(Self { kv, state, progress, published })
     }
 
-    /// The published images.
+    /// Subscribes to the metadata image, which is republished after entries are applied.
     pub(super) fn watch(&self) -> watch::Receiver<VersionedImage> {
         self.published.subscribe()
     }
@@ -99,7 +99,7 @@ fn published(state: &MetadataState, progress: &StoredRaftState) -> VersionedImag
     VersionedImage { version: progress.last_applied.map_or(0, |id| id.index), image: Arc::clone(state.image()) }
 }
 
-/// The changes that store the current records of these keys.
+/// Builds the write batch that persists the current values of these metadata keys.
 fn batch(
     state: &MetadataState,
     progress: &StoredRaftState,

@@ -1,12 +1,13 @@
-//! A leader that nobody has elected. On slow disks, openraft 0.9.25 was seen in the state of a leader with a vote that
-//! is not committed. It calls no election in that state, and only a higher vote makes it a follower.
+//! Works around a stuck state in openraft 0.9.25. On slow disks, a node has been observed in the leader state with an
+//! uncommitted vote. It starts no election in that state, and only a higher vote makes it a follower.
 
 use openraft::{ServerState, Vote};
 
-/// An id that no node has.
+/// A node id that no real node has, used as the candidate of a synthetic vote.
 const NOBODY: u64 = u64::MAX;
 
-/// The vote that this node has to grant, if it is such a leader.
+/// Works around an openraft state in which this node is marked as leader without having won the election. Returns a
+/// synthetic later vote, which the node grants to become a follower; `None` if the node is not in that state.
 pub(super) fn way_out(state: ServerState, own: Vote<u64>) -> Option<Vote<u64>> {
     (state == ServerState::Leader && !own.committed).then(|| Vote::new(own.leader_id.term, NOBODY))
 }

@@ -1,5 +1,5 @@
-//! What the active controller does by itself. The duties begin when this node becomes the controller, and end when it
-//! no longer is.
+//! The active controller's background tasks: fencing nodes, choosing voters, and maintaining partitions. They run only
+//! while this node is the controller.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,15 +22,17 @@ use super::balance::{BalanceSchedule, HealthyNodes, healthy_nodes};
 use super::sessions::NodeSessions;
 use super::voters::{VoterCandidate, next_voters};
 
-/// The time between two checks of the sessions, and of the voters.
+/// How often the controller checks for expired node sessions and for needed changes of the voters.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The time between two checks of the partitions.
+/// How often the controller checks whether partitions need a preferred leader election, or internal topics need more
+/// replicas.
 const PARTITIONS_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between the two probes of a suspect, and between two rounds of probes.
+/// The time between the two connection probes of a node that is suspected to be down, and between rounds of probes.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
-/// The time after which a probe has found that the connection is not refused.
+/// The timeout of a connection probe to a node that may be down. Only a refused connection gets the node fenced; a
+/// timeout does not.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// Entries of the log that a member may lack and still become a voter.
+/// The maximum number of log entries by which a member may lag and still become a voter.
 const VOTER_LAG_MAX: u64 = 100;
 
 impl Controller {
@@ -65,7 +67,7 @@ impl Controller {
         }
     }
 
-    /// Fences the nodes whose sessions have ended.
+    /// Fences the nodes whose heartbeat sessions with the controller have expired.
     async fn end_sessions(&self) {
         loop {
             let image = self.metadata().image;
@@ -84,21 +86,25 @@ impl Controller {
             if !expired.is_empty()
                 && self.sessions().lacks_majority(&self.quorum.membership().voters, session_timeout / 2, now)
             {
-                // Otherwise a node that can call the others, and cannot be called, would fence all of them.
-                tracing::warn!("most voters send no heartbeats to this controller; it lets them elect another one");
+                // Without this check, a controller that can send requests but cannot receive any would fence all other
+                // nodes.
+                tracing::warn!(
+                    "most voters send no heartbeats to this controller; it steps down so that they can elect another"
+                );
                 self.quorum.step_aside();
                 sleep(session_timeout).await;
                 continue;
             }
             join_all(
-                expired.into_iter().map(|(node, since)| self.fence_after_lease(node, since, "its session has ended")),
+                expired.into_iter().map(|(node, since)| self.fence_after_lease(node, since, "its session has expired")),
             )
             .await;
             sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Fences the reported nodes that refuse two connections in a row.
+    /// Probes the nodes that peers have reported as possibly down, and fences each that refuses two connections in a
+    /// row.
     async fn probe_suspects(&self) {
         loop {
             let image = self.metadata().image;
@@ -114,8 +120,8 @@ impl Controller {
     async fn probe(&self, node: NodeId, since: u64) {
         let Some(address) = self.quorum.client(node).and_then(|client| client.address) else { return };
         let is_refused = async || {
-            let answer = timeout(PROBE_TIMEOUT, self.hello(Some(node), &address)).await;
-            matches!(answer, Ok(Err(CallError::Unreachable(error))) if error.failure == CallFailure::Refused)
+            let response = timeout(PROBE_TIMEOUT, self.hello(Some(node), &address)).await;
+            matches!(response, Ok(Err(CallError::Unreachable(error))) if error.failure == CallFailure::Refused)
         };
         if is_refused().await {
             sleep(PROBE_PAUSE).await;
@@ -125,8 +131,8 @@ impl Controller {
         }
     }
 
-    /// Fences one end of a link that has been reported as cut for a session timeout. That node stays fenced until the
-    /// link works.
+    /// When one node has been unable to reach another for a session timeout, fences one of the two. That node stays
+    /// fenced until the link works again.
     async fn watch_links(&self) {
         let mut suspect: Option<(NodeId, Instant)> = None;
         loop {
@@ -137,13 +143,15 @@ impl Controller {
             suspect = worst.map(|node| suspect.filter(|(known, _)| *known == node).unwrap_or((node, Instant::now())));
 
             if let Some((node, _)) = suspect.take_if(|(_, since)| since.elapsed() >= config.session_timeout) {
-                self.fence_after_lease(node, image.nodes[&node].since, "its link to another node is cut").await;
+                self.fence_after_lease(node, image.nodes[&node].since, "its network link to another node is down")
+                    .await;
             }
             sleep(config.heartbeat_interval).await;
         }
     }
 
-    /// Fences a node that may be running.
+    /// Fences a node that may still be running, after revoking its node lease (its permission to serve clients) and
+    /// waiting for the lease to expire.
     async fn fence_after_lease(&self, node_id: NodeId, since: u64, cause: &str) {
         if self.quorum.check_leading().is_ok() {
             self.end_lease(node_id, since).await;
@@ -157,7 +165,8 @@ impl Controller {
         }
     }
 
-    /// Proposes a command. Returns whether it was applied. If not, the next check finds the same need.
+    /// Proposes a command, and returns whether it was applied. If it was not, the next periodic check proposes it
+    /// again.
     async fn decide(&self, command: Command) -> bool {
         self.quorum.check_leading().is_ok()
             && matches!(self.quorum.propose(command).await, Ok(CommandResult::Done { .. }))
@@ -172,7 +181,9 @@ impl Controller {
         }
     }
 
-    /// Changes the voters or removes a dead learner, if that is needed.
+    /// Makes at most one change to the quorum's membership. In order of priority, it completes a half-finished change
+    /// of voters, switches to the voters that `next_voters` chooses, or removes a learner that is offline and has been
+    /// unresponsive for `learner_timeout`.
     async fn change_members_once(&self) -> Result<(), QuorumError> {
         let _changing = self.changing.lock().await;
         let image = self.metadata().image;
@@ -200,12 +211,15 @@ impl Controller {
             .find(|(node, _)| membership.learners.contains(node));
         if let Some((node, _)) = dead.filter(|(node, _)| !is_unfenced(&image, *node)) {
             self.quorum.remove_learner(node).await?;
-            tracing::warn!("node {node} does not answer and gets no metadata any more; it joins again when it returns");
+            tracing::warn!(
+                "node {node} is unresponsive and no longer receives metadata; it will rejoin when it returns"
+            );
         }
         Ok(())
     }
 
-    /// The members that are fit to vote.
+    /// The quorum members that may become voters: they have the `controller` role, are online, and lag the metadata log
+    /// by at most `VOTER_LAG_MAX` entries.
     pub(super) fn voter_candidates<'a>(
         &self,
         image: &'a MetadataImage,
@@ -254,7 +268,8 @@ fn is_unfenced(image: &MetadataImage, node: NodeId) -> bool {
     image.nodes.get(&node).is_some_and(|node| node.state != NodeState::Fenced)
 }
 
-/// Whether a preferred leader could lead its partition and does not.
+/// Whether a preferred leader election would change anything: some partition's preferred replica is in sync, online and
+/// not drained, but is not the leader.
 fn is_unbalanced(image: &MetadataImage) -> bool {
     image.partitions().any(|(.., partition)| {
         let preferred = partition
@@ -265,8 +280,8 @@ fn is_unbalanced(image: &MetadataImage) -> bool {
     })
 }
 
-/// The reassignment that gives the partitions of one internal topic the default replication factor, if one has fewer
-/// replicas.
+/// Builds a reassignment that raises one internal topic to the default replication factor, capped at the number of
+/// available brokers. `None` if there are no replicas to add.
 fn raise_internal_topics(image: &MetadataImage) -> Option<Command> {
     let available = u16::try_from(image.brokers().filter(|node| node.is_available()).count()).unwrap_or(u16::MAX);
     let wanted = image.default_replication_factor().min(available);

@@ -1,5 +1,5 @@
-//! When the controller gives partitions back to their preferred leaders: at a fixed interval, and soon after a node has
-//! returned. This module has no clock and does no I/O.
+//! Schedules preferred leader elections: at a fixed interval, and soon after a node has returned. This module reads no
+//! clock and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,11 +8,12 @@ use tidegate_model::metadata::image::MetadataImage;
 use tidegate_types::NodeId;
 use tokio::time::Instant;
 
-/// How long a node must have been fit to lead. A node that fails again and again gets no leaders this way.
+/// How long a node that has come back online must stay healthy (online, in sync and not drained) before it triggers a
+/// preferred leader election. This keeps leadership off a flapping node.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 
-/// The nodes that are online, not drained, and in sync wherever there is a leader. Each has the index of the entry that
-/// has made it online.
+/// The nodes that are online, not drained, and in sync in all of their partitions that have a leader. Each maps to the
+/// index of the metadata entry that brought it online.
 pub(super) type HealthyNodes = BTreeMap<NodeId, u64>;
 
 pub(super) fn healthy_nodes(image: &MetadataImage) -> HealthyNodes {
@@ -26,11 +27,12 @@ pub(super) fn healthy_nodes(image: &MetadataImage) -> HealthyNodes {
 #[derive(Debug)]
 struct RejoinedNode {
     since: u64,
-    /// `None` after the election.
+    /// When the preferred leader election for this node, which has come back online, is due; `None` once it has run.
     due_at: Option<Instant>,
 }
 
-/// The schedule of one controller. It counts all nodes as returned when it begins.
+/// One controller's schedule of preferred leader elections. A new schedule treats all nodes as having just come back
+/// online.
 #[derive(Debug)]
 pub(super) struct BalanceSchedule {
     balanced_at: Instant,
@@ -42,7 +44,7 @@ impl BalanceSchedule {
         Self { balanced_at: now, returns: BTreeMap::new() }
     }
 
-    /// Whether an election is due. It stays due until [`BalanceSchedule::done`].
+    /// Whether a preferred leader election is due. It stays due until [`BalanceSchedule::done`] is called.
     pub(super) fn is_due(&mut self, candidates: &HealthyNodes, interval: Duration, now: Instant) -> bool {
         self.returns.retain(|node, known| candidates.get(node) == Some(&known.since));
         for (node, since) in candidates {
@@ -67,7 +69,7 @@ mod tests {
     fn elections_follow_a_return_and_the_interval() {
         let start = Instant::now();
         let mut schedule = BalanceSchedule::new(start);
-        // The second, the entry that has made node 1 online if it is fit, and whether an election is due.
+        // The time in seconds, the entry that brought node 1 online if it is healthy, and whether an election is due.
         let steps = [
             (0, Some(1), false),
             (15, Some(1), true),

@@ -12,10 +12,10 @@ use tidegate_model::metadata::name_nodes;
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
-pub(super) const OWN_FORK: &str = "the controller lacks changes of the metadata that this node has applied; keep its \
-                                   data directory, which may be the only current one";
+pub(super) const OWN_FORK: &str = "the controller lacks metadata changes that this node has applied; keep this node's \
+                         data directory, because it may be the only up-to-date copy";
 
-/// The last registration of a node.
+/// Identifies a node's latest registration in the metadata log. Nodes compare it to detect diverged histories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Registration {
     version: u64,
@@ -27,19 +27,20 @@ impl Registration {
         image.nodes.get(&node).map(|node| Self { version: node.broker_epoch, process: node.process.id })
     }
 
-    /// Whether `own` is past this registration of `node`, and has not applied it.
+    /// Whether the metadata `own` is recent enough to contain this registration of `node` but does not, which means
+    /// that the histories have diverged.
     pub(super) fn is_missing_in(self, own: &VersionedImage, node: NodeId) -> bool {
         let is_other = |known: Self| known.version <= self.version && known != self;
         own.version >= self.version && Self::of(&own.image, node).is_some_and(is_other)
     }
 }
 
-/// What the last response of a member has shown.
+/// The result of comparing metadata histories with a member, based on its last response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Comparison {
-    /// Its registration is missing in this node's metadata.
+    /// The member's registration is missing from this node's metadata.
     pub(super) conflicts: bool,
-    /// It has stopped following the controller, to keep its own history.
+    /// The member has stopped following the controller in order to preserve its own history.
     pub(super) is_forked: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The leases that this node gives to others by its answers. This module has no clock and does no I/O.
+//! Tracks the node leases that this node has granted to other nodes. This module reads no clock and does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ struct RevokedLease {
 
 #[derive(Debug)]
 pub(super) struct LeaseGrants {
-    /// An earlier process may have confirmed any node until then.
+    /// When this process started. A previous process may have renewed any node's lease up to this time.
     started_at: Instant,
     granted_at: BTreeMap<NodeId, Instant>,
     revoked: BTreeMap<NodeId, RevokedLease>,
@@ -27,7 +27,11 @@ impl LeaseGrants {
         Self { started_at, granted_at: BTreeMap::new(), revoked: BTreeMap::new() }
     }
 
-    /// Whether a node with this `since` in the metadata is confirmed. From its fence on, the metadata alone decides.
+    /// Renews a node's lease (its permission to serve clients) and returns true, or returns false while the lease is
+    /// revoked.
+    ///
+    /// `since` is the metadata version at which the node was last registered, fenced or unfenced. A revocation ends
+    /// when that version changes: once the node is fenced, the metadata itself keeps the node from serving.
     pub(super) fn grant(&mut self, node: NodeId, since: u64, now: Instant) -> bool {
         let is_withdrawn = self.revoked.get(&node).is_some_and(|it| since <= it.since && now < it.until);
         if !is_withdrawn {
@@ -36,8 +40,9 @@ impl LeaseGrants {
         !is_withdrawn
     }
 
-    /// Stops confirming a node, and returns what is left of its `lease`. The controller then has the time of another
-    /// lease for the fence, and may fail.
+    /// Stops renewing a node's lease (its permission to serve clients), and returns the time left on it. The revocation
+    /// lasts for two lease periods: that leaves the controller one period to fence the node, and lets renewals resume
+    /// if the controller fails.
     pub(super) fn revoke(&mut self, revocation: LeaseRevocation, lease: Duration, now: Instant) -> Duration {
         let LeaseRevocation { node, since } = revocation;
         self.revoked.retain(|_, it| now < it.until);

@@ -1,8 +1,8 @@
-//! What each node does to be a member: it sends heartbeats, and asks to join as long as they are not answered.
+//! Keeps this node a member of its cluster: sends heartbeats, and asks to join while they get no response.
 //!
-//! A node with an empty store founds a cluster only if it is the first founder and all other founders answer that they
-//! have none. So nodes that have lost their stores never found a second cluster beside a node that still has the first
-//! one.
+//! A node with an empty store bootstraps a cluster only if it is the first initial voter and all other initial voters
+//! report that they have no cluster. Nodes that have lost their stores therefore never bootstrap a second cluster while
+//! another initial voter still has the first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,18 +23,19 @@ use super::forks::OWN_FORK;
 use super::messages::{Heartbeat, JoinReply, NodeInfo};
 use super::{Controller, MemberStatus, ReceivedReport};
 
-/// The shortest time between two heartbeats.
+/// The shortest time between two of this node's heartbeats to the controller.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(20);
-/// The time between two attempts to join.
+/// The time between two attempts to join the cluster.
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
-/// The timeout of a call to join.
+/// The timeout of a request to join the cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The reply of one address, and the node that has given it.
+/// The outcome of a join request to one address, with the id of the node that replied.
 type JoinResult = Result<(NodeId, Result<JoinReply, QuorumError>), CallError>;
 
 impl Controller {
-    /// Sends a heartbeat at each interval, and at once if there is a new controller, a suspect or a fault.
+    /// Sends the controller a heartbeat at each interval, and immediately when the controller changes, a peer is
+    /// suspected to be down, or there is a fault to report.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let mut leaders = self.quorum.leaders();
         let mut reports = self.own_report.subscribe();
@@ -47,9 +48,9 @@ impl Controller {
             suspects.retain(|node| published.image.nodes.get(node).is_some_and(|node| node.state != NodeState::Fenced));
             let report = reports.borrow_and_update().clone();
             let heartbeat = Heartbeat { applied: published.version, suspects: suspects.into_iter().collect(), report };
-            let answer = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat));
+            let response = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat));
             tokio::select! {
-                answered = answer => if answered == Ok(true) {
+                answered = response => if answered == Ok(true) {
                     *self.answered_at.lock() = Some(Instant::now());
                     self.set_status(MemberStatus::Member);
                 },
@@ -64,8 +65,9 @@ impl Controller {
         }
     }
 
-    /// Returns whether the controller has answered. A node whose address has changed sends no heartbeat, because it has
-    /// to join again.
+    /// Sends one heartbeat to the controller, and returns whether it responded. Sends nothing if this node knows no
+    /// controller or cluster id, if its metadata history has diverged, or if the quorum's membership does not list its
+    /// current store id and address.
     async fn heartbeat(&self, leader: Option<NodeId>, heartbeat: &Heartbeat) -> bool {
         let me = self.identity();
         let is_known = self
@@ -105,14 +107,13 @@ impl Controller {
         }
     }
 
-    /// Whether the controller has answered a heartbeat within the session timeout.
+    /// Whether the controller has responded to one of this node's heartbeats within the session timeout.
     pub(super) fn is_answered(&self) -> bool {
         let session_timeout = self.metadata().image.controller_config.session_timeout;
         self.answered_at.lock().is_some_and(|at| at.elapsed() < session_timeout)
     }
 
-    /// Asks all known addresses. Returns the node's status, unless it is accepted: then its next heartbeat will be
-    /// answered.
+    /// Sends a join request to all known addresses. Returns `None` if the node was accepted, and its status otherwise.
     async fn join(self: &Arc<Self>) -> Result<Option<MemberStatus>, QuorumError> {
         if self.quorum.is_forked() {
             return Ok(Some(MemberStatus::Waiting(format!("metadata-differs: {OWN_FORK}"))));
@@ -129,7 +130,8 @@ impl Controller {
         let ask = async |(address, node): (&String, &Option<NodeId>)| {
             let reply = self.client_at(*node, address).call_any(Kind::Join, &me, JOIN_TIMEOUT).await;
             let (from, reply): (NodeIdentity, _) = reply?;
-            // A node of another cluster may have got the address of a member. It must not end a node that has data.
+            // A node of another cluster may have taken over a member's address. Its refusal must not shut down a node
+            // that has data.
             let may_refuse = me.is_empty || self.quorum.client(from.node_id).is_some_and(|known| known.to == from);
             Ok(match reply {
                 Ok(JoinReply::Refused(reason)) if !may_refuse => {
@@ -141,7 +143,7 @@ impl Controller {
         let replies: Vec<JoinResult> = join_all(addresses.iter().map(ask).collect::<Vec<_>>()).await;
         if let Some((cluster_id, secret)) = self.config.new_cluster.filter(|_| self.may_bootstrap(&me, &replies)) {
             self.quorum.create_cluster(cluster_id, secret).await?;
-            tracing::info!(%cluster_id, "all founders have empty data directories: this node has founded the cluster");
+            tracing::info!(%cluster_id, "no initial voter has any data, so this node bootstrapped the cluster");
             return Ok(None);
         }
         Ok(status_after(&me, self.quorum.why_no_election().as_deref(), addresses.keys().zip(&replies)))
@@ -179,7 +181,7 @@ impl Controller {
                 return false;
             }
             match &status {
-                MemberStatus::Waiting(reason) => tracing::warn!("the node waits for its cluster: {reason}"),
+                MemberStatus::Waiting(reason) => tracing::warn!("the node is waiting for its cluster: {reason}"),
                 MemberStatus::Member => tracing::info!("the node is a member of its cluster"),
                 MemberStatus::Refused(_) => {}
             }
@@ -189,7 +191,7 @@ impl Controller {
     }
 }
 
-/// The status of a node after the replies to its calls to join; `None` if it is accepted.
+/// Derives a node's status from the replies to its join requests; `None` if the node was accepted.
 fn status_after<'a>(
     me: &NodeInfo,
     why_no_election: Option<&str>,
@@ -207,7 +209,7 @@ fn status_after<'a>(
             Ok((node, Ok(JoinReply::NoCluster))) => {
                 others.push(format!("node {node} at {address} has an empty metadata store"))
             }
-            Ok((node, Err(_))) => others.push(format!("node {node} at {address} reaches no controller")),
+            Ok((node, Err(_))) => others.push(format!("node {node} at {address} cannot reach a controller")),
             Err(CallError::Unreachable(error)) if error.failure == CallFailure::Rejected => {
                 rejected.push(format!("{address}: {error}"))
             }
@@ -221,7 +223,9 @@ fn status_after<'a>(
     let situation = if me.is_empty {
         "a new cluster needs all nodes of controller.quorum.voters, and an existing one needs a controller"
     } else {
-        why_no_election.unwrap_or("there is no controller without a majority of the voters with their metadata stores")
+        why_no_election.unwrap_or(
+            "no controller can be elected without a majority of the voters running with their metadata stores",
+        )
     };
     let waiting = || advice.unwrap_or_else(|| [vec![situation.to_owned()], rejected, others].concat().join("; "));
     Some(refusal.map_or_else(|| MemberStatus::Waiting(waiting()), MemberStatus::Refused))

@@ -1,9 +1,9 @@
-//! Changes of the members: nodes that join, and an operator's `add`, `remove` and `replace`. The controller makes one
-//! at a time.
+//! Membership changes: nodes that join, and an operator's `add`, `remove` and `replace`. The controller makes one
+//! change at a time.
 //!
-//! A node is known by its id together with the id of its metadata store. A node with another store has forgotten its
-//! votes and the entries that it has acknowledged. It is never accepted in the place of the old one: the old one is
-//! removed, and the new one is added as a learner.
+//! A node is identified by its node id together with the id of its metadata store. A node with a new store has
+//! forgotten its votes and the entries that it acknowledged, so it never simply takes the old member's place. Instead
+//! the old member is removed, and the new one is added as a learner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,16 +20,17 @@ use tidegate_types::NodeId;
 use super::messages::{ChangeReply, JoinReply, NodeInfo};
 use super::{Controller, voters};
 
-/// The most members. The leader sends each entry of the log to each of them.
+/// The maximum number of metadata quorum members. It is limited because the leader sends every log entry to every
+/// member.
 const MEMBERS_MAX: usize = 128;
-/// How long a node waits until its own metadata shows a change. A node that was removed never gets it.
+/// How long a node waits for a membership change to reach its own metadata. A removed node never receives the change.
 const SHOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Controller {
-    /// Has the controller change the members. Returns the node that was changed.
+    /// Asks the controller to change the membership. Returns the id of the affected node.
     ///
     /// # Errors
-    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub(super) async fn ask_for_change(self: &Arc<Self>, change: &MemberChange) -> Result<NodeId, Error> {
         let by = |leader| async move {
             if leader == self.identity().node_id {
@@ -50,7 +51,7 @@ impl Controller {
         }
     }
 
-    /// Makes a change on the controller. It runs to its end, also if the caller stops waiting.
+    /// Makes a membership change on the controller. The change runs to completion even if the caller stops waiting.
     pub(super) async fn change_here(self: &Arc<Self>, change: MemberChange) -> Result<ChangeReply, QuorumError> {
         let this = Arc::clone(self);
         let changed = self.spawn(async move {
@@ -65,7 +66,7 @@ impl Controller {
         changed.await.ok().flatten().unwrap_or_else(|| Err(QuorumError::Stopped("the node is stopping".to_owned())))
     }
 
-    /// Answers a node that asks to join. `caller` is that node, or a member that passes its call on to the controller.
+    /// Handles a join request. `caller` is the joining node, or a member that forwards the request to the controller.
     pub(super) async fn answer_join(
         self: &Arc<Self>,
         caller: NodeIdentity,
@@ -92,7 +93,7 @@ impl Controller {
         }
     }
 
-    /// Makes a node a member, or gives a member its new address.
+    /// Makes a node a member of the metadata quorum, or gives a member its new address.
     async fn admit(&self, node: &NodeInfo, is_by_operator: bool) -> Result<JoinReply, QuorumError> {
         let node_id = node.node.node_id;
         let NodeInfo { node: identity, peer_address: address, .. } = node;
@@ -120,7 +121,7 @@ impl Controller {
             }
             None if node.is_empty && !may_join => {
                 return Ok(JoinReply::Wait(format!(
-                    "the node does not join by itself; run: tidegate cluster add {address}"
+                    "the node does not join automatically; run: tidegate cluster add {address}"
                 )));
             }
             None if self.quorum.membership().members.len() >= MEMBERS_MAX => {
@@ -130,7 +131,7 @@ impl Controller {
         }
         if !self.hello(Some(node_id), address).await.is_ok_and(|found| found.node == *identity) {
             return Ok(JoinReply::Wait(format!(
-                "the controller does not reach node {node_id} at {address}; check advertised.listeners"
+                "the controller cannot reach node {node_id} at {address}; check advertised.listeners"
             )));
         }
         self.quorum.set_member(*identity, Some(address.clone())).await?;
@@ -138,7 +139,8 @@ impl Controller {
         Ok(JoinReply::Accepted)
     }
 
-    /// Why a node cannot be a member, whatever store the cluster knows for it.
+    /// Returns the reason why a node cannot join, such as a wrong cluster id or a duplicate node id. A replaced
+    /// metadata store is checked separately.
     async fn objection(&self, node: &NodeInfo) -> Option<JoinReply> {
         let image = self.metadata().image;
         let node_id = node.node.node_id;
@@ -148,7 +150,7 @@ impl Controller {
             )));
         }
         if image.config.is_none() {
-            return Some(JoinReply::Wait("the cluster is being founded".to_owned()));
+            return Some(JoinReply::Wait("the cluster is being bootstrapped".to_owned()));
         }
         if !node.versions.contains(image.cluster_version) {
             let versions = node.versions;
@@ -177,7 +179,7 @@ impl Controller {
         Ok(match self.admit(node, true).await? {
             JoinReply::Accepted => self.done(node.node.node_id),
             JoinReply::Wait(reason) | JoinReply::Refused(reason) => ChangeReply::Refused(reason),
-            JoinReply::NoCluster => ChangeReply::Refused("this node is in no cluster".to_owned()),
+            JoinReply::NoCluster => ChangeReply::Refused("this node is not a member of a cluster".to_owned()),
         })
     }
 
@@ -198,8 +200,8 @@ impl Controller {
         let is_voter = others.len() < membership.voters.len();
         if is_voter && voters.is_none() {
             return Ok(ChangeReply::Refused(format!(
-                "node {node_id} votes, and no other node can take its place; add a node with the role controller, or lower \
-                 controller.quorum.size"
+                "node {node_id} is a voter, and no other node can take its place; add a node with the role \
+                 controller, or lower controller.quorum.size"
             )));
         }
         match self.quorum.propose(Command::UnregisterNode { node_id }).await? {

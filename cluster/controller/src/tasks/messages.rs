@@ -1,4 +1,5 @@
-//! The bodies of the calls about members: JSON. Fields and variants are never renamed.
+//! The JSON bodies of the membership requests between nodes. They are a wire format, so fields and variants must never
+//! be renamed.
 
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::membership::reports::NodeReport;
@@ -18,10 +19,11 @@ pub(super) struct NodeInfo {
     /// The cluster that the node belongs to, or is configured for.
     #[serde(default)]
     pub(super) cluster_id: Option<ClusterId>,
-    /// Whether its metadata store is empty.
+    /// Whether the node's metadata store is empty.
     pub(super) is_empty: bool,
     pub(super) versions: Versions,
-    /// Whether the node joins without an operator, if the cluster allows that.
+    /// Whether the node asks to join automatically, instead of waiting for an operator to add it. The cluster may still
+    /// require an operator.
     pub(super) joins_itself: bool,
 }
 
@@ -31,7 +33,7 @@ pub(super) struct NodeInfo {
 pub(super) enum JoinReply {
     /// The node is a member, with the address that it has given.
     Accepted,
-    /// The called node is in no cluster itself.
+    /// The node that received the join request is not in a cluster itself.
     NoCluster,
     /// The node cannot join now, for this reason.
     Wait(String),
@@ -46,15 +48,17 @@ pub(super) struct Heartbeat {
     /// Nodes whose connections were refused or reset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) suspects: Vec<NodeId>,
-    /// With a report, the reply has the reports of all nodes. Otherwise it is `null`.
+    /// The sender's health report. If it is present, the reply contains the reports of all nodes; otherwise the reply
+    /// is `null`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) report: Option<NodeReport>,
 }
 
-/// The body of `NodeLease`.
+/// The body of a `NodeLease` request, which renews or revokes a node's permission to serve clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseCall {
-    /// A metadata version that the called node waits for, briefly.
+    /// A metadata version that the receiver briefly waits for before it replies, so that the sender learns when a
+    /// change has reached the receiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaited: Option<u64>,
     /// A node that the controller is about to fence.
@@ -62,43 +66,46 @@ pub(super) struct LeaseCall {
     pub(super) revocation: Option<LeaseRevocation>,
 }
 
-/// A node that gets no more confirmations.
+/// The controller's request to stop renewing a node's lease, which is the node's permission to serve clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseRevocation {
     pub(super) node: NodeId,
-    /// Its `since` in the metadata.
+    /// The metadata version at which the node was last registered, fenced or unfenced. The revocation ends when this
+    /// version changes, because a fenced node may not serve clients anyway.
     pub(super) since: u64,
 }
 
 /// The reply to `NodeLease`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseReply {
-    /// The version of the node's metadata. A caller that is not confirmed gets the largest number.
+    /// The responder's metadata version, or `u64::MAX` if the caller's lease is revoked. A renewal counts only once the
+    /// caller has reached this version.
     pub(super) version: u64,
-    /// What is left of the lease that the call has withdrawn.
+    /// If the request revoked a node's lease, how much longer the responder's last renewal of that lease stays valid.
+    /// The controller waits for the lease to expire before it fences the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lease_left: Option<std::time::Duration>,
-    /// The hash of that version, if the node has computed it.
+    /// The hash of the metadata at `version`, if the node has computed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hash: Option<String>,
-    /// The last stamp that the node has saved in its store.
+    /// The responder's latest store generation, a counter that reveals a metadata store restored from an older copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) generation: Option<StoreGeneration>,
-    /// What the node's own clock says.
+    /// The time according to the responder's own clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) time: Option<TimeBounds>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) registration: Option<Registration>,
-    /// Whether the node has changes that the controller lacks.
+    /// Whether the responder has applied metadata changes that the controller lacks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_forked: bool,
 }
 
-/// What the controller has done with an operator's change of the members.
+/// The controller's reply to an operator's membership change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum ChangeReply {
-    /// The change of this node is in this metadata version.
+    /// The change was applied to the given node, and is visible from the given metadata version.
     Done {
         node_id: NodeId,
         version: u64,

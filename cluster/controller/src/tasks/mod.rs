@@ -3,14 +3,14 @@
 //!
 //! | module | runs on | subject |
 //! |---|---|---|
-//! | `member` | each node | founding or joining a cluster, heartbeats |
-//! | `node_lease`, `renewals` | each node | its standing, its stamps, and the nodes that it cannot reach |
-//! | `grants` | each node | the leases that it gives to others |
+//! | `member` | each node | bootstrapping or joining a cluster, heartbeats |
+//! | `node_lease`, `renewals` | each node | renewing its node lease and store generation, finding unreachable peers |
+//! | `grants` | each node | the node leases that it grants to other nodes |
 //! | `active` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
-//! | `members` | the controller | joins, and an operator's changes of the members |
+//! | `members` | the controller | joins, and an operator's membership changes |
 //! | `balance`, `sessions`, `voters` | | the decisions of `active`, without I/O |
 //! | `suspects` | each node | refused connections |
-//! | `messages` | | the calls between them |
+//! | `messages` | | the requests between nodes |
 
 mod active;
 mod balance;
@@ -58,7 +58,7 @@ use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
 use crate::quorum::RaftQuorum;
 
-/// The timeout of a call that only asks who is at an address.
+/// The timeout of a `Hello` request, which only asks which node is at an address.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a node finds its cluster.
@@ -68,17 +68,17 @@ pub struct MemberConfig {
     pub peer_address: String,
     /// The cluster that the node is configured for, or that its data directory belongs to.
     pub cluster_id: Option<ClusterId>,
-    /// The id and the secret of a cluster that this node founds. `None` if its data directory has belonged to a
-    /// cluster.
+    /// The id and secret to use if this node bootstraps a cluster. `None` if its data directory has already belonged to
+    /// a cluster.
     pub new_cluster: Option<(ClusterId, ClusterSecret)>,
-    /// The nodes that found a cluster together, with their peer addresses. The first one founds it when all have empty
-    /// stores.
+    /// The nodes that bootstrap a cluster together, with their peer addresses. The first of them creates the cluster if
+    /// all have empty stores.
     pub initial_voters: BTreeMap<NodeId, String>,
     /// Peer addresses of other nodes of the cluster.
     pub seeds: Vec<String>,
-    /// Whether nodes prove a secret when they connect. Without one, only the founders join by themselves.
+    /// Whether peers authenticate with a shared secret. Without one, only the initial voters join automatically.
     pub has_secret: bool,
-    /// Whether this node joins without an operator.
+    /// Whether this node asks to join the cluster automatically, instead of waiting for an operator to add it.
     pub joins_itself: bool,
 }
 
@@ -93,7 +93,7 @@ pub enum MemberStatus {
     Refused(String),
 }
 
-/// The cluster's tasks on one node.
+/// Runs one node's membership tasks, such as heartbeats, and the active controller's tasks while this node leads.
 #[derive(Debug)]
 pub struct Controller {
     config: MemberConfig,
@@ -108,14 +108,14 @@ pub struct Controller {
     renewals: Mutex<LeaseRenewals>,
     grants: Mutex<LeaseGrants>,
     hash: Mutex<MetadataHash>,
-    /// The report of this node; `None` until its broker has started.
+    /// This node's health report, which is sent with heartbeats; `None` until its broker has started.
     own_report: watch::Sender<Option<NodeReport>>,
-    /// The latest report of each node.
+    /// The latest health report of each node.
     reports: Mutex<BTreeMap<NodeId, ReceivedReport>>,
     sessions: Mutex<NodeSessions>,
-    /// The nodes that heartbeats have reported.
+    /// The nodes that other nodes have reported in their heartbeats as possibly down.
     reported: Suspects,
-    /// Held while the members are changed.
+    /// A lock that allows only one membership change at a time.
     changing: tokio::sync::Mutex<()>,
     stopped: CancellationToken,
     tasks: TaskTracker,
@@ -128,7 +128,8 @@ struct ReceivedReport {
 }
 
 impl Controller {
-    /// Starts the tasks. `transport` must be the one that the quorum and the broker use.
+    /// Starts this node's membership and controller tasks. `transport` must be the one that the quorum and the broker
+    /// use.
     pub fn start(
         config: MemberConfig,
         quorum: Arc<RaftQuorum>,
@@ -141,7 +142,7 @@ impl Controller {
             transport,
             clock,
             forks: Mutex::default(),
-            status: watch::Sender::new(MemberStatus::Waiting("the node looks for its cluster".to_owned())),
+            status: watch::Sender::new(MemberStatus::Waiting("the node is looking for its cluster".to_owned())),
             answered_at: Mutex::default(),
             node_lease: Arc::new(NodeLease::new()),
             renewals: Mutex::default(),
@@ -163,19 +164,19 @@ impl Controller {
         controller
     }
 
-    /// Ends the tasks.
+    /// Stops this node's membership and controller tasks.
     pub async fn stop(&self) {
         self.stopped.cancel();
         self.tasks.close();
         self.tasks.wait().await;
     }
 
-    /// Whether this node is a member of a cluster, now and after each change.
+    /// Watches whether this node is a member of a cluster.
     pub fn status(&self) -> watch::Receiver<MemberStatus> {
         self.status.subscribe()
     }
 
-    /// Answers a call about the metadata or the members.
+    /// Handles a peer's request about the metadata or the membership.
     async fn answer_request(self: &Arc<Self>, request: &PeerRequest) -> Result<Bytes, PeerError> {
         let stopped = |error: QuorumError| PeerError::Stopped(error.to_string());
         match request.kind {
@@ -192,7 +193,7 @@ impl Controller {
         }
     }
 
-    /// Asks the controller how far the members have copied the metadata.
+    /// Asks the controller how far each quorum member has replicated the metadata log.
     async fn ask_progress(&self) -> Result<QuorumProgress, QuorumError> {
         let ask = |leader| async move {
             if leader == self.identity().node_id {
@@ -253,7 +254,7 @@ impl Controller {
         self.sessions.lock()
     }
 
-    /// Runs a task until it ends or the node stops. It does not end with its caller.
+    /// Runs a task until it finishes or the node stops, even if the caller is cancelled.
     fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
@@ -309,7 +310,8 @@ impl ControllerHandle for Controller {
     }
 
     fn why_unanswered(&self) -> Option<String> {
-        let reason = || self.quorum.why_no_election().unwrap_or_else(|| "no controller answers it".to_owned());
+        let reason =
+            || self.quorum.why_no_election().unwrap_or_else(|| "no controller responds to this node".to_owned());
         (!self.is_answered()).then(reason)
     }
 
@@ -321,7 +323,7 @@ impl ControllerHandle for Controller {
             return Some(reason);
         }
         let nodes: BTreeSet<_> = self.renewals().differing();
-        (!nodes.is_empty()).then(|| format!("{} had other metadata at the same version", name_nodes(&nodes)))
+        (!nodes.is_empty()).then(|| format!("{} had different metadata at the same version", name_nodes(&nodes)))
     }
 
     fn unreachable(&self) -> BTreeSet<NodeId> {

@@ -1,5 +1,6 @@
-//! Asks the other members for the versions of their metadata, and keeps the standing of this node. Members answer from
-//! memory.
+//! Renews this node's lease, without which it may not serve clients. The node periodically asks the other members for
+//! their metadata versions, and holds the lease while it is up to date with a majority of the voters. Members respond
+//! without accessing their disks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +24,12 @@ use super::messages::{LeaseCall, LeaseReply, LeaseRevocation};
 use super::renewals::{Answer, LeaseRenewals, MetadataHash};
 use crate::quorum::GenerationPacing;
 
-/// The timeout of a question.
+/// The timeout of a request to renew this node's lease (its permission to serve clients).
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a change waits until the other nodes have it.
+/// How long to wait for a metadata change to reach the other nodes.
 const SPREAD_WAIT: Duration = Duration::from_millis(500);
 
-/// A question, and what has come of it.
+/// A request to renew this node's lease (its permission to serve clients), and its outcome.
 struct RenewalAttempt {
     member: NodeIdentity,
     at: Instant,
@@ -92,17 +93,20 @@ impl Controller {
         let was_expired = self.node_lease.is_expired();
         self.node_lease.set(lease, is_expired);
 
-        // A node that starts is fenced, which is no news.
+        // A starting node is always fenced, so that is not worth logging.
         match (was_expired, is_expired, self.has_started()) {
             (false, true, true) => {
-                tracing::warn!("the voters do not confirm this node; it serves no requests until they do")
+                tracing::warn!(
+                    "the node lease has expired; this node serves no requests until a majority of the voters renews it"
+                )
             }
-            (true, false, true) => tracing::info!("the voters confirm this node"),
+            (true, false, true) => tracing::info!("the node lease is valid"),
             _ => {}
         }
     }
 
-    /// Returns the members to ask.
+    /// Starts a round of requests to renew this node's lease (its permission to serve clients), and returns clients for
+    /// the members to ask.
     fn begin_round(&self, image: &MetadataImage, membership: &QuorumMembership, now: Instant) -> Vec<PeerClient> {
         let others = membership.members.keys().filter(|node| **node != self.identity().node_id);
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();
@@ -137,8 +141,8 @@ impl Controller {
         };
         let differs =
             if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
-        let answer = reply.map(|reply| Answer { asked_at: at, version: reply.version });
-        self.renewals().add(member, answer, differs, Instant::now());
+        let response = reply.map(|reply| Answer { asked_at: at, version: reply.version });
+        self.renewals().add(member, response, differs, Instant::now());
     }
 
     fn compare_history(&self, node: NodeId, reply: &LeaseReply) {
@@ -150,15 +154,17 @@ impl Controller {
         }
     }
 
-    /// Another release may encode the same metadata in other bytes.
+    /// Whether a node runs the same release as this one. The metadata hashes of different releases cannot be compared,
+    /// because the encoding may differ.
     fn has_same_program(&self, node: NodeId) -> bool {
         let image = self.metadata().image;
         let program = |node| image.nodes.get(&node).map(|node| (&node.process.release, node.process.versions));
         program(node) == program(self.identity().node_id)
     }
 
-    /// Lets all voters stop confirming a node, and waits until its lease has ended. It then answers no reader, even if
-    /// it never learns of its fence. A silent node has little or nothing left.
+    /// Revokes a node's lease at all voters, and waits for it to expire. The node then serves no reads, even if it
+    /// never learns that it was fenced. The wait is short for an unresponsive node, which has not been renewing its
+    /// lease.
     pub(super) async fn end_lease(&self, node: NodeId, since: u64) {
         let lease = lease_time(&self.metadata().image);
         let revocation = LeaseRevocation { node, since };
@@ -203,8 +209,8 @@ impl Controller {
         }
     }
 
-    /// Hashes each version of the metadata that has lasted for a heartbeat interval. The time for that grows with the
-    /// metadata.
+    /// Keeps the metadata hash current, which nodes compare to detect divergence. Hashing reads all metadata, so it
+    /// runs only after a heartbeat interval without changes.
     pub(super) async fn keep_hash(self: Arc<Self>) {
         let mut metadata = self.quorum.watch();
         loop {
@@ -224,7 +230,8 @@ impl Controller {
         }
     }
 
-    /// Renews the stamps while this node is a voter.
+    /// While this node is a voter, periodically raises its store generation, a counter on disk that reveals a metadata
+    /// store restored from an older copy.
     pub(super) async fn advance_generations(self: Arc<Self>) {
         let me = self.identity().node_id;
         let mut pace = GenerationPacing::default();
@@ -239,7 +246,7 @@ impl Controller {
                 let stores = membership.members.values().map(|member| member.store_id).collect();
                 let failure = self.quorum.generations().renew(node.broker_epoch, &stores).await.err();
                 if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
-                    tracing::warn!(%error, "the stamp of the metadata store was not saved; the node tries again");
+                    tracing::warn!(%error, "could not save the metadata store's generation; retrying");
                 }
                 has_failed = failure.is_some();
             }
@@ -247,7 +254,8 @@ impl Controller {
         }
     }
 
-    /// Waits briefly until all online nodes have the metadata of `version`. Returns whether they have.
+    /// Waits up to `SPREAD_WAIT` for all other online nodes to apply the metadata up to `version`. Returns whether they
+    /// all did.
     pub(super) async fn wait_for_nodes(&self, version: u64) -> bool {
         let image = self.metadata().image;
         let call = LeaseCall { awaited: Some(version), revocation: None };

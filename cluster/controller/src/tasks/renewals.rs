@@ -1,5 +1,5 @@
-//! What the other members have answered when this node asked for the versions of their metadata. This module has no
-//! clock and does no I/O.
+//! Records the other members' replies to this node's lease renewal requests, and computes when the node lease expires.
+//! This module reads no clock and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -9,17 +9,17 @@ use tidegate_cluster::peer::message::NodeIdentity;
 use tidegate_types::NodeId;
 use tokio::time::Instant;
 
-/// The answers of one member that are kept. Older ones have run out.
-const ANSWERS_MAX: usize = 32;
+/// The number of lease renewal replies kept for each member. Older replies are not needed, because they have expired.
+const RESPONSES_MAX: usize = 32;
 
-/// The last version of the metadata that was hashed.
+/// A hash of the metadata and the version at which it was computed. Nodes compare hashes to detect divergence.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MetadataHash {
     pub(super) version: u64,
     pub(super) hash: Option<String>,
 }
 
-/// The version that a member had, some time after it was asked.
+/// The metadata version that a member reported, and when the request was sent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Answer {
     pub(super) asked_at: Instant,
@@ -30,21 +30,23 @@ pub(super) struct Answer {
 struct Member {
     identity: NodeIdentity,
     answers: VecDeque<Answer>,
-    /// Whether its metadata was not that of this node, when both last had the same version.
+    /// Whether the member's metadata differed from this node's when both were last at the same version.
     differs: bool,
-    /// When it has last answered, or was last known not to be online.
+    /// The time from which the member counts as unresponsive: its last reply, or the last time it was known to be
+    /// offline.
     silent_since: Instant,
     is_unreachable: bool,
 }
 
-/// The answers of all other members.
+/// The other quorum members' replies to this node's requests to renew its lease (its permission to serve clients).
 #[derive(Debug, Default)]
 pub(super) struct LeaseRenewals {
     members: BTreeMap<NodeId, Member>,
 }
 
 impl LeaseRenewals {
-    /// Sets the other members. One that was online and silent for `timeout` is unreachable until it answers.
+    /// Updates the set of other members. An online member that has not replied for `timeout` counts as unreachable
+    /// until it replies.
     pub(super) fn track(
         &mut self,
         members: &[NodeIdentity],
@@ -69,22 +71,25 @@ impl LeaseRenewals {
         }
     }
 
-    /// Notes that a member has answered. A refusal has no `answer`. `differs` is known if both had hashed the
-    /// same version.
-    pub(super) fn add(&mut self, from: NodeIdentity, answer: Option<Answer>, differs: Option<bool>, now: Instant) {
+    /// Records a member's reply. `response` is `None` if the member rejected the request. `differs` is known only if
+    /// both nodes had hashed the same metadata version.
+    pub(super) fn add(&mut self, from: NodeIdentity, response: Option<Answer>, differs: Option<bool>, now: Instant) {
         let Some(member) = self.members.get_mut(&from.node_id).filter(|member| member.identity == from) else { return };
         member.silent_since = now;
         member.is_unreachable = false;
         member.differs = differs.unwrap_or(member.differs);
 
-        member.answers.extend(answer);
-        if member.answers.len() > ANSWERS_MAX {
+        member.answers.extend(response);
+        if member.answers.len() > RESPONSES_MAX {
             member.answers.pop_front();
         }
     }
 
-    /// The lease that `voters` give a node whose metadata has `version`. `own_vote` is its id, if it is a member with
-    /// its present store. A voter confirms it for `time` after each question whose answer had no later version.
+    /// Computes when this node's lease (its permission to serve clients) expires. The lease lasts while a majority of
+    /// the voters have valid renewal replies. A reply is valid for `time` after its request was sent, but counts only
+    /// if this node's metadata `version` has reached the version in the reply.
+    ///
+    /// `own_vote` is this node's id if it may count itself, which requires the membership to list its current store.
     pub(super) fn lease(
         &self,
         voters: &[NodeId],
@@ -98,8 +103,8 @@ impl LeaseRenewals {
             }
             let answers =
                 self.members.get(voter).filter(|member| !member.differs).into_iter().flat_map(|member| &member.answers);
-            let reached = answers.filter(|answer| answer.version <= version);
-            reached.map(|answer| LeaseExpiry::At(answer.asked_at + time)).max().unwrap_or(LeaseExpiry::Expired)
+            let reached = answers.filter(|response| response.version <= version);
+            reached.map(|response| LeaseExpiry::At(response.asked_at + time)).max().unwrap_or(LeaseExpiry::Expired)
         };
 
         let mut leases: Vec<_> = voters.iter().map(lease_of).collect();
@@ -111,7 +116,7 @@ impl LeaseRenewals {
         self.members.iter().filter(|(_, member)| member.is_unreachable).map(|(node, _)| *node).collect()
     }
 
-    /// The members that have not answered for `time`, although they were online.
+    /// The members that have not responded for `time`, although they were online.
     pub(super) fn silent(&self, time: Duration, now: Instant) -> BTreeSet<NodeId> {
         self.members.iter().filter(|(_, member)| now > member.silent_since + time).map(|(node, _)| *node).collect()
     }
@@ -133,7 +138,7 @@ mod tests {
         NodeIdentity { node_id: NodeId::new(id), store_id: Uuid::from_u128(id.into()) }
     }
 
-    /// Node 1 has version 10. A lease counts from the question, and needs a majority whose versions it has reached.
+    /// Node 1 has version 10. A lease counts from the request, and needs a majority whose versions node 1 has reached.
     #[test]
     fn a_majority_confirms_what_is_not_old() {
         let start = Instant::now();
@@ -162,7 +167,7 @@ mod tests {
         }
     }
 
-    /// A voter with other metadata confirms nothing, until both have the same again.
+    /// A voter with different metadata does not renew the lease until the metadata matches again.
     #[test]
     fn other_metadata_confirms_nothing() {
         let now = Instant::now();

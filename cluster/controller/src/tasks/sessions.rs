@@ -1,7 +1,8 @@
-//! The sessions of the nodes, as the active controller keeps them in memory. This module has no clock and does no I/O.
+//! The active controller's in-memory heartbeat sessions, which decide when a node is fenced. This module reads no clock
+//! and does no I/O.
 //!
-//! A new controller gives every node a full session. The previous controller gets three quarters of one, because it was
-//! silent during the election.
+//! A new controller gives every node a full session timeout. The previous controller gets three quarters of it, because
+//! it was already unresponsive during the election.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,12 +10,13 @@ use std::time::Duration;
 use tidegate_types::NodeId;
 use tokio::time::Instant;
 
-/// A node that needs this many session timeouts to apply a change of the metadata counts as silent.
+/// A node that needs this many session timeouts to apply a metadata change counts as unresponsive.
 const STALE_SESSIONS: u32 = 5;
 
 #[derive(Debug)]
 struct NodeSession {
-    /// The `since` of the node in the metadata. A new value begins a new session.
+    /// The metadata version at which the node was last registered, fenced or unfenced. A new value starts a new
+    /// session.
     since: u64,
     heard_at: Instant,
     behind: Option<MetadataLag>,
@@ -27,12 +29,12 @@ struct MetadataLag {
     since: Instant,
 }
 
-/// When each node was last heard.
+/// The time of each node's last heartbeat.
 #[derive(Debug)]
 pub(super) struct NodeSessions {
     sessions: BTreeMap<NodeId, NodeSession>,
     checked_at: Instant,
-    /// The previous controller, until it has a session.
+    /// The previous controller, whose first session gets a shorter timeout. Cleared once that session exists.
     previous: Option<NodeId>,
 }
 
@@ -41,8 +43,8 @@ impl NodeSessions {
         Self { sessions: BTreeMap::new(), checked_at: now, previous }
     }
 
-    /// Takes the heartbeat of a node that has `applied` the metadata up to a version, while the controller has
-    /// `version`.
+    /// Records a node's heartbeat to the controller. `applied` is the node's metadata version, and `version` is the
+    /// controller's.
     pub(super) fn heard(&mut self, node: NodeId, applied: u64, version: u64, now: Instant) {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.heard_at = now;
@@ -51,8 +53,9 @@ impl NodeSessions {
         }
     }
 
-    /// Sets the nodes, each with its `since`. Call this at short intervals: if half of `timeout` has passed since the
-    /// last call, this node was paused and has missed heartbeats, and all sessions begin again.
+    /// Updates the tracked nodes, each given with the metadata version of its last state change. Call this at short
+    /// intervals: if half of `timeout` has passed since the last call, the controller is assumed to have been paused
+    /// and to have missed heartbeats, so all sessions restart.
     pub(super) fn track(&mut self, nodes: impl IntoIterator<Item = (NodeId, u64)>, timeout: Duration, now: Instant) {
         let mut known = std::mem::take(&mut self.sessions);
         if now > self.checked_at + timeout / 2 {
@@ -70,7 +73,7 @@ impl NodeSessions {
         }
     }
 
-    /// Whether at least half of the voters have sent no heartbeat for `time`.
+    /// Whether at least half of the voters have sent the controller no heartbeat for `time`.
     pub(super) fn lacks_majority(&self, voters: &[NodeId], time: Duration, now: Instant) -> bool {
         let silent = voters
             .iter()
@@ -80,7 +83,8 @@ impl NodeSessions {
         silent > 0 && 2 * silent >= voters.len()
     }
 
-    /// The nodes that have sent no heartbeat for `timeout`, or whose metadata is stale, each with its `since`.
+    /// The nodes that have sent the controller no heartbeat for `timeout`, or have not applied a metadata change within
+    /// `STALE_SESSIONS` times `timeout`. Each comes with the metadata version of its last state change.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stale = move |session: &NodeSession| {
             session.behind.is_some_and(|behind| now > behind.since + STALE_SESSIONS * timeout)

@@ -1,5 +1,5 @@
-//! Notices nodes whose connections are refused or reset, so that the controller need not wait for the end of their
-//! sessions.
+//! Detects suspects: nodes that may be down because connections to them are refused or reset. The controller can then
+//! fence them without waiting for their sessions to expire.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 use tidegate_types::NodeId;
 use tokio::sync::Notify;
 
-/// The most suspects that are kept. Ids come from other nodes too.
+/// The maximum number of nodes tracked as possibly down. A limit is needed because other nodes supply ids too.
 const SUSPECTS_MAX: usize = 1_000;
 
-/// A set of nodes that one task waits for.
+/// The nodes that are suspected to be down. One task can wait for additions.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     nodes: Mutex<BTreeSet<NodeId>>,
@@ -33,13 +33,13 @@ impl Suspects {
         std::mem::take(&mut self.nodes.lock())
     }
 
-    /// Waits until a node is added. It may have been taken since.
+    /// Waits until a node is added. The set may have been emptied again by the time this returns.
     pub(super) async fn added(&self) {
         self.added.notified().await;
     }
 }
 
-/// A transport that notes the nodes whose connections fail. All calls of a node go through one.
+/// A transport that records the nodes whose connections fail. All of a node's peer requests share one instance.
 #[derive(Debug)]
 pub struct WatchedTransport {
     inner: Arc<dyn Transport>,
@@ -47,7 +47,7 @@ pub struct WatchedTransport {
 }
 
 impl WatchedTransport {
-    /// Wraps a transport.
+    /// Wraps a transport to record the nodes whose connections fail.
     pub fn new(inner: Arc<dyn Transport>) -> Arc<Self> {
         Arc::new(Self { inner, suspects: Suspects::default() })
     }

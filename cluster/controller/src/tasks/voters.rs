@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use tidegate_types::NodeId;
 
-/// A member that is fit to vote: it has the role `controller`, is online, and has nearly the whole log.
+/// A quorum member that may become a voter: it has the `controller` role, is online, and lags the metadata log by at
+/// most 100 entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct VoterCandidate<'a> {
     pub(super) node_id: NodeId,
@@ -13,8 +14,8 @@ pub(super) struct VoterCandidate<'a> {
 
 /// The voters that the quorum should have next. `size` is `controller.quorum.size`.
 ///
-/// Voters stay unless there are more than `size`; a voter that is down is not exchanged. The number is even only after
-/// a voter was removed to be replaced, and until a learner is fit.
+/// Voters are removed only if there are more than `size`; a voter that is down is not replaced automatically. The count
+/// is even only after a voter was removed for replacement, until a learner can take its place.
 pub(super) fn next_voters(
     voters: &BTreeSet<NodeId>,
     leader: NodeId,
@@ -29,8 +30,8 @@ pub(super) fn next_voters(
     odd_sizes.into_iter().find_map(|size| fill(voters.clone(), candidates, size)).unwrap_or_else(|| voters.clone())
 }
 
-/// Adds fit members to `chosen` until there are `size`, first from racks with the fewest voters. `None` if there are
-/// too few.
+/// Adds candidates to `chosen` until it has `size` members, preferring racks with the fewest voters. Returns `None` if
+/// there are too few candidates.
 pub(super) fn fill(
     mut chosen: BTreeSet<NodeId>,
     candidates: &[VoterCandidate<'_>],

@@ -1,4 +1,4 @@
-//! The records of a state machine as batches, and back.
+//! Encodes a state machine's records as record batches, and replays stored batches into the state machine.
 
 use tidegate_model::error::Error;
 use tidegate_types::limits::{BATCH_BYTES_MAX, BATCH_HEADER_BYTES};
@@ -6,11 +6,12 @@ use tidegate_types::{BatchBuilder, Encoding, Limits, RecordBatch, RecordSetBuild
 
 use super::machine::{BatchKind, CallBatch, StateMachine};
 
-/// The size of a batch, without its last key. Each request of a client fits: after a crash, its records are there or
-/// not.
+/// The maximum size of a record batch that a coordinator writes, not counting the key of its last record. The records
+/// of any single client request fit, so after a crash the log contains either all of them or none.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 
-/// The records of a step in their order, in as few batches as possible.
+/// Encodes the records that a batch of coordinator calls has produced, in order, into as few record batches as
+/// possible.
 pub fn encode<M: StateMachine>(batch: &CallBatch<M::Record>, limits: &Limits) -> Result<Vec<RecordBatch>, Error> {
     let mut batches = Vec::new();
     let mut rest = batch.records.as_slice();
@@ -46,8 +47,9 @@ pub fn encode<M: StateMachine>(batch: &CallBatch<M::Record>, limits: &Limits) ->
     Ok(batches)
 }
 
-/// Applies a batch. If it `is_stable`, it is below the last stable offset and not aborted. The machine must not wait
-/// for its marker, which compaction can remove during the replay.
+/// Applies a stored batch to `machine`. `is_stable` means that the batch is below the last stable offset and was not
+/// aborted. The machine must not wait for such a batch's transaction marker, because compaction can remove the marker
+/// during the replay.
 pub fn replay<M: StateMachine>(machine: &mut M, batch: &StoredBatch, is_stable: bool) -> Result<(), Error> {
     let is_committed = is_stable && batch.header.is_transactional() && !batch.header.is_control();
     let header = if is_committed { batch.without_transaction().header } else { batch.header };

@@ -1,4 +1,4 @@
-//! What a state machine offers to the task that runs it.
+//! The interface between a coordinator's state machine and the task that runs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,73 +20,80 @@ use crate::coordinator::Message;
 ///
 /// Each change of the state adds records to the [`CallBatch`], and a replay of these records gives the same state.
 pub trait StateMachine: Default + Send + Sync + 'static {
-    /// The topic with the records.
+    /// The internal topic that stores the machine's records.
     const TOPIC: InternalTopic;
-    /// What [`Error::Overloaded`] names if too many calls wait.
+    /// The name of the coordinator's request queue. It appears in [`Error::Overloaded`] when that queue is full.
     const QUEUE: &'static str;
-    /// Whether [`StateMachine::begin`] needs metadata that is at least as new as that of each earlier coordinator.
+    /// Whether [`StateMachine::begin`] needs metadata at least as recent as any that an earlier coordinator has seen.
     const NEEDS_CURRENT_METADATA: bool = false;
 
     type Call: Clone + Message + Send + Sync;
     type Reply: Message + Send;
     type Record: Send + Sync;
-    /// Work outside the machine's partition. Its result returns as a call.
+    /// Work that the machine requests outside its own partition, such as writing transaction markers. The machine
+    /// receives the result as a call.
     type Effect;
 
-    /// The machine of a partition that this node leads in an epoch, before the replay.
+    /// Creates the empty machine for a partition that this node leads in the given leader epoch. The log is replayed
+    /// next.
     fn leading(_partition: PartitionIndex, _epoch: LeaderEpoch) -> Self {
         Self::default()
     }
 
-    /// The key and the value of a record. A value of `None` is a tombstone.
+    /// Encodes a record as its key and value. A value of `None` is a tombstone.
     fn encode(record: &Self::Record) -> (Vec<u8>, Option<Vec<u8>>);
 
-    /// About the size of a record that can be large. A step takes no more calls when it has many bytes.
+    /// The approximate size of a record, for record types that can be large. The coordinator stops adding calls to one
+    /// write when the sum of these sizes reaches its limit.
     fn large_bytes(_record: &Self::Record) -> usize {
         0
     }
 
-    /// The kind of batch that holds a record.
+    /// Whether a record is written in a plain batch, in a transactional batch, or as a transaction marker.
     fn batch_kind(_record: &Self::Record) -> BatchKind {
         BatchKind::Plain
     }
 
-    /// Notes that the records of a step are acknowledged. They have consecutive offsets from `first` on.
+    /// Tells the machine at which offsets `records` were written, once the write is acknowledged. The offsets are
+    /// consecutive and start at `first`.
     fn note_written(&mut self, _records: &[Self::Record], _first: Offset) {}
 
-    /// Takes the latest epoch of each producer that the partition knows, before the replay.
+    /// Called before the replay with the latest epoch of every producer that the partition knows.
     fn note_producers(&mut self, _producers: Vec<ProducerEpoch>) {}
 
-    /// Applies a record of the log, also one of a control batch. Below the last stable offset, aborted records are left
-    /// out, and committed ones are not transactional.
+    /// Applies one record from the log, which may be a control record. Below the last stable offset, the caller skips
+    /// aborted records and passes committed records as non-transactional.
     fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError>;
 
-    /// Ends the replay.
+    /// Called when the replay is complete, before the first call.
     fn begin(&mut self, _image: Arc<MetadataImage>, _batch: &mut CallBatch<Self::Record>) {}
 
-    /// Takes new metadata.
+    /// Called when the cluster metadata has changed.
     fn refresh(&mut self, _image: Arc<MetadataImage>, _batch: &mut CallBatch<Self::Record>) {}
 
-    /// Whether new metadata can wait until the next call.
+    /// Whether the machine has no state that a metadata change affects, so that the refresh can wait until the next
+    /// call.
     fn is_empty(&self) -> bool {
         false
     }
 
-    /// Decides a call. The answer or the error leaves when the records of the step are acknowledged.
+    /// Handles a call. The reply or error is sent only after the records of all calls processed with it have been
+    /// written and acknowledged.
     fn answer(&mut self, call: Self::Call, batch: &mut CallBatch<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
 
-    /// The effects of the last step. They begin when its records are acknowledged, and are cancelled with the machine.
+    /// Returns the work outside this partition that the last batch of calls has requested. The work starts once the
+    /// batch's records are acknowledged, and is cancelled when the machine stops.
     fn take_effects(&mut self) -> Vec<Self::Effect> {
         Vec::new()
     }
 
-    /// Whether a second copy of a call has the same result as the first.
+    /// Whether the call is idempotent: a retry has the same result as the first attempt.
     fn is_repeatable(call: &Self::Call) -> bool;
 
-    /// Ends what has reached its time limit. It runs after each step that leaves no call waiting.
+    /// Handles expired timeouts. Runs after each batch of calls, but is skipped while more calls are waiting.
     fn expire(&mut self, _batch: &mut CallBatch<Self::Record>) {}
 
-    /// Ends each step, before its records are written.
+    /// Called after the coordinator has handled a batch of calls, before their records are written to the log.
     fn finish(&mut self, _batch: &mut CallBatch<Self::Record>) {}
 
     /// When [`StateMachine::expire`] has to run at the latest.
@@ -95,20 +102,22 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     }
 }
 
-/// The batch of a record. The partition checks no producer of these batches, because the machine has done that.
+/// The kind of record batch in which a record is written. The partition does not check the producers of these batches,
+/// because the state machine already has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchKind {
     Plain,
-    /// Consecutive records with the same stamp are never split over batches.
+    /// A transactional batch. Consecutive records with the same producer id, epoch and sequence are never split across
+    /// batches.
     Transactional(ProducerSequence),
-    /// The record stands for a marker. [`StateMachine::encode`] is not called for it.
+    /// The record represents a transaction marker. [`StateMachine::encode`] is not called for it.
     Marker {
         marker: Marker,
         timestamp: Timestamp,
     },
 }
 
-/// A topic that the nodes create at its first use.
+/// A topic that stores coordinator state. The cluster creates it on first use.
 #[derive(Debug, Clone, Copy)]
 pub struct InternalTopic {
     pub name: &'static str,
@@ -116,45 +125,52 @@ pub struct InternalTopic {
     pub config: &'static [(&'static str, &'static str)],
 }
 
-/// The time of some calls, and the records that they have made. They are written together.
+/// The context of the calls that a coordinator processes together: the current time, and the records that the calls
+/// have produced. The records are written in one append.
 #[derive(Debug)]
 pub struct CallBatch<R> {
     pub now: Instant,
-    /// The latest time that it can be. What is stored with it never looks older than it is.
+    /// An upper bound on the current wall-clock time, because the node's clock may be wrong. Stored timestamps use this
+    /// bound, so that nothing looks older than it is.
     pub wall: Timestamp,
-    /// The earliest time that it can be, by which deadlines pass.
+    /// A lower bound on the current wall-clock time, because the node's clock may be wrong. Deadlines are compared with
+    /// this bound, so that none expires early.
     pub earliest: Timestamp,
-    /// As [`Clock::time_for_ages`](tidegate_types::Clock::time_for_ages).
+    /// The time to use as "now" when computing how old stored data is; see
+    /// [`Clock::time_for_ages`](tidegate_types::Clock::time_for_ages).
     pub time_for_ages: Timestamp,
-    /// The current accounts, with the version of their metadata.
+    /// The current users, tokens and ACLs with their metadata version, used to detect revoked credentials.
     pub accounts: Option<(Arc<Accounts>, u64)>,
     pub records: Vec<R>,
 }
 
 impl<R> CallBatch<R> {
-    /// A step with a clock that is right, and without accounts.
+    /// Creates an empty context for a batch of calls. It assumes no clock uncertainty around `wall` and has no accounts
+    /// to check credentials against.
     pub fn new(now: Instant, wall: Timestamp) -> Self {
         Self { now, wall, earliest: wall, time_for_ages: wall, accounts: None, records: Vec::new() }
     }
 
-    /// Whether there is a credential, and it was revoked.
+    /// Whether `credential` has been revoked. Returns false for `None`.
     pub(crate) fn is_revoked(&self, credential: Option<&Credential>) -> bool {
         let known = credential.zip(self.accounts.as_ref());
         known.is_some_and(|(credential, (accounts, version))| credential.is_revoked(accounts, *version, self.earliest))
     }
 }
 
-/// When a reply leaves, after its records are acknowledged.
+/// A coordinator's reply, and when to send it. A reply always waits until the records of the calls that were processed
+/// with it are written and acknowledged.
 #[derive(Debug)]
 pub enum Answer<R> {
     Now(R),
-    /// A long poll. It ends when `change` changes or is closed.
+    /// A long poll. The reply is sent when `change` is notified or closed, or after `at_most`.
     After {
         change: watch::Receiver<()>,
         at_most: Duration,
         reply: R,
     },
-    /// The machine sends the reply when an effect has ended. If that takes too long, the caller gets `otherwise`.
+    /// The machine sends the reply later, when the work that it waits for completes. If that takes longer than
+    /// `at_most`, the caller receives `otherwise`.
     Later {
         reply: oneshot::Receiver<R>,
         at_most: Duration,

@@ -1,4 +1,4 @@
-//! Calls and replies on their way between nodes.
+//! The JSON encoding in which nodes exchange coordinator calls and replies.
 
 use serde_json::value::RawValue;
 
@@ -10,7 +10,7 @@ pub trait Message: Sized {
     fn to_json(&self) -> Box<RawValue>;
 
     /// # Errors
-    /// If the text is not such a message.
+    /// The text is not a valid JSON encoding of this type.
     fn from_json(text: &[u8]) -> serde_json::Result<Self>;
 }
 

@@ -1,10 +1,10 @@
-//! What the state machines of all coordinators share. The task that runs them is in `tidegate-cluster`.
+//! Code shared by the state machines of all coordinators. The task that runs them is in `tidegate-cluster`.
 //!
 //! | file | subject |
 //! |---|---|
-//! | [`machine`] | the trait |
+//! | [`machine`] | the trait that every state machine implements |
 //! | [`message`] | calls and replies as JSON |
-//! | [`batches`] | the records of a machine as batches, and back |
+//! | [`batches`] | encoding and replaying record batches |
 //! | [`producers`] | the transactions that are open in a machine's partition |
 //! | [`state_limit`] | the limit on a machine's state |
 //! | [`wire`] | Kafka's encoding of the fields of records |

@@ -1,5 +1,5 @@
-//! The producers whose transactions write to the partition of a coordinator: what each has open, and which of its
-//! epochs have ended.
+//! Tracks the transactional producers that write to a coordinator's partition: each producer's open transaction, and
+//! the lowest epoch that may still write.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -9,20 +9,21 @@ use tidegate_model::verification::{KafkaProducer, VerificationGuard, Verificatio
 use tidegate_types::producer_id::sequence_after;
 use tidegate_types::{GroupId, LeaderEpoch, Offset, ProducerEpoch, ProducerSequence, Timestamp};
 
-/// The epoch of a producer is remembered at least until this many others have ended a transaction.
+/// The number of producers at which the map of fenced epochs is rotated, to bound its memory. A producer's late writes
+/// are still rejected until about this many other producers have ended a transaction.
 const EPOCHS_MAX: usize = 14_000;
 
-/// A transaction that has records in the log, and no marker.
+/// A transaction that has records in the log but no commit or abort marker yet.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct OpenTransaction {
     epoch: i16,
     last_step: u32,
     next_sequence: i32,
-    /// The offset of its first batch; `None` until that batch is acknowledged.
+    /// The offset of the transaction's first record batch; `None` until that batch is acknowledged.
     first_offset: Option<Offset>,
-    /// The time of its last batch.
+    /// The time of the transaction's last record batch.
     pub(crate) written_at: Timestamp,
-    /// The consumer groups in which it has offsets.
+    /// The consumer groups for which the transaction has written offsets.
     pub groups: BTreeSet<GroupId>,
 }
 
@@ -30,26 +31,30 @@ pub struct OpenTransaction {
 #[derive(Debug, Default)]
 pub struct Producers {
     pub open: HashMap<i64, OpenTransaction>,
-    /// The lowest epoch that may still write. When this map is full, it replaces `older_epochs`.
+    /// For each producer id, the lowest epoch that may still write. To bound memory, this map is moved to
+    /// `older_epochs` when it reaches `EPOCHS_MAX` entries, and the previous `older_epochs` is dropped.
     epochs: HashMap<i64, i16>,
     older_epochs: HashMap<i64, i16>,
-    /// Kafka's clients may use an epoch again, so these take the place of `epochs` for them.
+    /// The Kafka producers' permissions to write in their open transactions (KIP-890). `epochs` cannot fence their late
+    /// writes, because a Kafka client may use one epoch for several transactions.
     guards: VerificationGuards,
 }
 
 impl Producers {
-    /// Begins with the epochs that the partition knows. The log lacks those whose markers compaction has removed.
+    /// Starts with the producer epochs that the partition knows. A replay alone would miss the epochs whose markers
+    /// compaction has removed.
     pub(crate) fn with_epochs(known: Vec<ProducerEpoch>) -> Self {
         Self { older_epochs: known.into_iter().map(|it| (it.id, it.epoch)).collect(), ..Self::default() }
     }
 
-    /// Whether the step with this number has yet to be written.
+    /// Detects retries within a transaction, whose write requests (steps) are numbered. Returns false if request
+    /// `number` has already been written.
     ///
     /// # Errors
-    /// Its transaction has ended, or its producer has another one open.
+    /// The transaction has ended, or the producer has another open transaction.
     pub fn is_new(&self, producer: ProducerEpoch, number: u32) -> Result<bool, TransactionError> {
         if producer.epoch < self.lowest_epoch(producer.id) {
-            // After a commit, nobody waits for this answer.
+            // If the transaction was committed, no caller is waiting for this reply.
             return Err(TransactionError::Aborted(AbortReason::StepFailed));
         }
         match self.open.get(&producer.id) {
@@ -58,30 +63,34 @@ impl Producers {
         }
     }
 
-    /// The pass of a client. Each leader epoch has its own machine, and passes end with that.
+    /// Returns the verification guard for a Kafka producer. Guards do not survive a leader change, because every leader
+    /// epoch has its own state machine.
     pub fn guard(&mut self, client: &KafkaProducer) -> VerificationGuard {
         self.guards.take(client, LeaderEpoch::ZERO)
     }
 
+    /// Checks that a Kafka producer's verification guard (KIP-890) still allows it to write.
+    ///
     /// # Errors
-    /// The pass is revoked, or its producer has another transaction open.
+    /// The guard has been revoked, or its producer has another open transaction.
     pub(crate) fn check_guard(&self, guard: &VerificationGuard) -> Result<(), TransactionError> {
         let ProducerEpoch { id, epoch } = guard.holder().producer;
         let is_free = self.open.get(&id).is_none_or(|open| open.epoch == epoch);
         if is_free && guard.is_valid() { Ok(()) } else { Err(TransactionError::Conflict) }
     }
 
-    /// Revokes the passes of a producer, and returns the first offset of its open transaction.
+    /// Revokes a producer's verification guards, and returns the first offset of its open transaction.
     ///
     /// # Errors
-    /// Its first batch is not acknowledged yet.
+    /// The transaction's first batch has not been acknowledged yet.
     pub fn revoke_guards(&mut self, producer: ProducerEpoch) -> Result<Option<Offset>, TransactionError> {
         self.guards.revoke(producer);
         let open = self.open.get(&producer.id).filter(|open| open.epoch == producer.epoch);
         open.map(|open| open.first_offset.ok_or(TransactionError::Conflict)).transpose()
     }
 
-    /// Notes `count` records of the step with this number. Returns the stamp of the first.
+    /// Reserves sequence numbers for the `count` records that a transaction writes in its request `number`, and tracks
+    /// the transaction as open. Returns the producer id, epoch and sequence of the first record.
     pub(crate) fn note_records(
         &mut self,
         producer: ProducerEpoch,
@@ -108,8 +117,8 @@ impl Producers {
         }
     }
 
-    /// Takes the transaction that a marker names, if it is open. Later steps of its epoch are refused in either case,
-    /// because an abort can overtake them.
+    /// Removes and returns the transaction that `marker` ends, if it is open. Either way, later writes in the marker's
+    /// producer epoch are rejected, because an abort marker can arrive before the writes that it aborts.
     pub fn end(&mut self, marker: Marker) -> Option<OpenTransaction> {
         let ProducerEpoch { id, epoch } = marker.producer;
         self.guards.revoke(marker.producer);

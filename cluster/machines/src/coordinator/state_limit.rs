@@ -1,24 +1,25 @@
-//! The limit on a coordinator's state, and each user's part of it.
+//! Limits the size of a coordinator's state, in total and per user.
 //!
-//! Users share it by the same rule as the limits of a node. It has no permits and no waiters, because a coordinator
-//! rebuilds its state from the log and rejects a request that does not fit.
+//! The per-user limit follows the same rule as a node's resource limits. There are no permits and nothing waits,
+//! because a coordinator rebuilds its state from the log and rejects a request that does not fit.
 
 use std::collections::BTreeMap;
 
 use tidegate_model::security::principal::Principal;
 use tidegate_model::user_limit::user_limit;
 
-/// Allows `SIZE` bytes or items in total, and at most `OWNER_MAX` for one user.
+/// Tracks the size of a coordinator's state against its limits: `SIZE` bytes or items in total, and at most `OWNER_MAX`
+/// for one user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateLimit<const SIZE: usize, const OWNER_MAX: usize = SIZE> {
     by_owner: BTreeMap<Option<Principal>, usize>,
-    /// A user can exceed `OWNER_MAX`, for example when the topics of its groups get more partitions. The excess is not
-    /// counted here, so that it blocks no other user.
+    /// The usage of all users, counting at most `OWNER_MAX` for each. A user can exceed that, for example when the
+    /// topics of its groups get more partitions, and the excess must not block other users.
     total: usize,
 }
 
 impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
-    /// Counts `amount` even if it does not fit, because a replay cannot reject a record.
+    /// Adds `amount` to a user's usage even if that exceeds the limit, because a log replay cannot reject a record.
     pub fn add(&mut self, owner: Option<&Principal>, amount: usize) {
         self.set(owner, self.used_by(owner) + amount);
     }
@@ -27,19 +28,19 @@ impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
         self.set(owner, self.used_by(owner) - amount);
     }
 
-    /// Each owner with the amount that it uses.
+    /// Lists each user with the bytes or items of coordinator state that count against its limit.
     pub fn owners(&self) -> impl Iterator<Item = (Option<&Principal>, usize)> {
         self.by_owner.iter().map(|(owner, used)| (owner.as_ref(), *used))
     }
 
-    /// The most that an owner may have if it has `used` now. Unless the limit `is_shared` by users, that includes all
-    /// that is free.
+    /// The limit for an owner that currently uses `used`. If `is_shared` is false, no per-user limit applies and the
+    /// owner may use all free capacity.
     pub fn limit(&self, used: usize, is_shared: bool) -> usize {
         let free = SIZE.saturating_sub(self.total);
         if is_shared { user_limit(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }
     }
 
-    /// Whether an owner may add `more`. A change that adds nothing is always allowed.
+    /// Whether the user `owner` stays within its limit after adding `more` bytes or items. Adding 0 is always allowed.
     pub(crate) fn has_room(&self, owner: Option<&Principal>, more: usize, is_shared: bool) -> bool {
         let used = self.used_by(owner);
         more == 0 || used + more <= self.limit(used, is_shared)

@@ -1,5 +1,5 @@
-//! Kafka's encoding of fields. Values of coordinator records are *flexible*: lengths are variable, and unknown tagged
-//! fields are skipped.
+//! Reads and writes the fields of coordinator records in Kafka's binary encoding. Record values use Kafka's *flexible*
+//! format: lengths are varints, and unknown tagged fields are skipped.
 
 use tidegate_types::TopicId;
 use uuid::Uuid;
@@ -7,13 +7,13 @@ use uuid::Uuid;
 /// Why a record could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    #[error("it ends too early")]
+    #[error("cannot decode a coordinator record: the record is truncated")]
     Truncated,
-    #[error("a string is not UTF-8")]
+    #[error("cannot decode a coordinator record: a string is not UTF-8")]
     NotUtf8,
-    #[error("a number or name is out of range")]
+    #[error("cannot decode a coordinator record: a number or name is out of range")]
     OutOfRange,
-    #[error("version {0} is unknown")]
+    #[error("cannot decode a coordinator record: version {0} is unknown")]
     Version(i16),
 }
 
@@ -51,7 +51,7 @@ impl Writer {
         self.0.extend_from_slice(id.get().as_bytes());
     }
 
-    /// A string with two bytes of length, as in keys. Names are far shorter than 32 KiB.
+    /// Writes a string with a two-byte length prefix, as used in keys. Names are far shorter than the limit of 32 KiB.
     pub(crate) fn string(&mut self, text: &str) {
         let length = i16::try_from(text.len()).unwrap_or(i16::MAX);
         self.0.extend_from_slice(&length.to_be_bytes());
@@ -65,7 +65,7 @@ impl Writer {
         }
     }
 
-    /// A length in four bytes, as in structures that are not flexible.
+    /// Writes a four-byte length, as used in non-flexible structures.
     pub(crate) fn count(&mut self, length: usize) {
         self.i32(i32::try_from(length).unwrap_or(i32::MAX));
     }
@@ -85,7 +85,7 @@ impl Writer {
         self.0.extend_from_slice(text.unwrap_or_default().as_bytes());
     }
 
-    /// The number of elements of an array, which follow.
+    /// Writes the length of an array. The caller writes the elements next.
     pub(crate) fn array(&mut self, length: usize) {
         self.unsigned(length + 1);
     }
@@ -94,7 +94,7 @@ impl Writer {
         self.unsigned(0);
     }
 
-    /// The tagged fields at the end of a structure, in the order of their tags.
+    /// Writes the tagged fields that end a structure. They must be in ascending order of their tags.
     pub(crate) fn tags(&mut self, fields: &[(usize, Vec<u8>)]) {
         self.unsigned(fields.len());
         for (tag, field) in fields {
@@ -104,7 +104,7 @@ impl Writer {
         }
     }
 
-    /// A number of seven bits in each byte, the lowest first.
+    /// Writes an unsigned varint: seven bits per byte, least significant first.
     fn unsigned(&mut self, mut value: usize) {
         loop {
             let low = u8::try_from(value & 0x7f).unwrap_or_default();
@@ -117,7 +117,7 @@ impl Writer {
     }
 }
 
-/// Takes fields from the front of a buffer.
+/// Reads fields from the front of a buffer.
 #[derive(Debug, Clone, Copy)]
 pub struct Reader<'a>(&'a [u8]);
 
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.take(length)?).map(Some).map_err(|_| WireError::NotUtf8)
     }
 
-    /// Null reads as empty.
+    /// Reads a byte string. Null is returned as an empty slice.
     pub fn bytes(&mut self) -> Result<&'a [u8], WireError> {
         let length = usize::try_from(self.i32()?).unwrap_or(0);
         self.take(length)
@@ -189,8 +189,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The number of elements of an array. Each takes at least one byte, so a wrong number is noticed before memory is
-    /// reserved for it.
+    /// Reads the length of an array. Every element takes at least one byte, so a length beyond the remaining input is
+    /// rejected before any memory is allocated.
     pub(crate) fn array(&mut self) -> Result<usize, WireError> {
         let length = self.unsigned()?.saturating_sub(1);
         if length > self.0.len() { Err(WireError::Truncated) } else { Ok(length) }

@@ -1,4 +1,4 @@
-//! Looking at groups, and changing their offsets from outside.
+//! Administration of consumer groups: listing, describing and deleting groups, and setting or deleting their offsets.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -18,31 +18,29 @@ use super::membership::MemberEpoch;
 use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, GroupSubscription, Ownership, partitions};
 
-/// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupState {
-    /// No member; only offsets.
+    /// The group has offsets but no members.
     Empty,
-    /// Partitions are passed from one member to another.
+    /// Partitions are moving between members.
     Reconciling,
-    /// Each member has its partitions.
+    /// Every member has received its target assignment.
     Stable,
 }
 
-/// A group in a list.
+/// One entry in a list of groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSummary {
-    /// The group's name.
     pub group: GroupId,
-    /// Its state.
     pub state: GroupState,
     /// The number of members.
     pub members: usize,
-    /// The user for whom it counts, if it has one. Only callers that may describe the cluster are told.
+    /// The user whose memory limit the group counts against, if any. Shown only to callers that may describe the
+    /// cluster.
     #[serde(default)]
     pub owner: Option<Principal>,
-    /// About its memory, in bytes.
+    /// The group's estimated memory usage.
     #[serde(default)]
     pub bytes: usize,
 }
@@ -50,9 +48,7 @@ pub struct GroupSummary {
 /// A group with its members and offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupDescription {
-    /// The summary.
     pub summary: GroupSummary,
-    /// The group's epoch.
     pub epoch: i32,
     /// The members, by name.
     pub members: Vec<MemberDescription>,
@@ -60,20 +56,16 @@ pub struct GroupDescription {
     pub offsets: Vec<(TopicPartition, CommittedOffset)>,
 }
 
-/// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberDescription {
-    /// The member's name.
     pub member: MemberId,
-    /// Its epoch.
     pub epoch: i32,
-    /// What it has subscribed to.
     pub subscription: GroupSubscription,
-    /// Its partitions.
+    /// The partitions that the member may read.
     pub assignment: Vec<TopicPartition>,
-    /// Partitions that it has been asked to give up.
+    /// The partitions that the member has been asked to give up.
     pub revoking: Vec<TopicPartition>,
-    /// Whether it has left, and its share of the partitions is kept for it.
+    /// Whether the member has left temporarily and keeps its partitions (static membership).
     pub is_away: bool,
     /// The assignor in use, if the member is a Kafka client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -83,15 +75,14 @@ pub struct MemberDescription {
 /// An offset to commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetCommit {
-    /// The partition.
     pub partition: TopicPartition,
     /// The offset of the next record to read.
     pub next_offset: Offset,
     /// The leader epoch of the last record that was read.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// A text of the client.
+    /// Free-form text that the client stores with the offset.
     pub metadata: String,
-    /// If given, the offset that has to be committed now.
+    /// If set, the commit succeeds only if the currently committed offset equals this value.
     pub expected: Option<Offset>,
 }
 
@@ -108,7 +99,8 @@ impl Group {
         }
     }
 
-    /// Checks that the member has the partitions, or has yet to give them up. Without one, the group must be empty.
+    /// Checks that `member` has a valid member epoch and owns the partitions in `commits`, including any that are being
+    /// revoked. A commit without a member is allowed only if the group is empty.
     pub(super) fn check_committer(
         &self,
         member: Option<&(MemberId, MemberEpoch)>,
@@ -179,7 +171,9 @@ impl GroupCoordinator {
         })
     }
 
-    /// Offset 0 for the partitions that `commits` leave out of the topics in which the group has no offsets yet.
+    /// Returns the extra commits needed when a group first commits in a topic: offset 0 for every partition that
+    /// `commits` omits and that has no offset pending in a transaction, so that the group has an offset in all of the
+    /// topic's partitions.
     pub(super) fn left_out(&self, id: &GroupId, commits: &[(TopicId, OffsetCommit)]) -> Vec<(TopicId, OffsetCommit)> {
         let group = self.groups.get(id);
         let mut new_topics: BTreeMap<_, _> =
@@ -205,11 +199,12 @@ impl GroupCoordinator {
         left_out
     }
 
-    /// Commits all offsets, or none: those of a member, or of a group without members. `commits` have the ids of their
-    /// topics.
+    /// Commits offsets atomically, either for a member or for a group without members. Each entry of `commits` includes
+    /// its topic id.
     ///
     /// # Errors
-    /// [`CommitError`], but not `GroupNotFound`; [`TransactionError::Conflict`] for a condition on a pending offset.
+    /// Any [`CommitError`] except `GroupNotFound`. [`TransactionError::Conflict`] if a conditional commit refers to a
+    /// partition that has a pending offset.
     pub fn commit_offsets(
         &mut self,
         batch: &mut CallBatch,
@@ -217,7 +212,7 @@ impl GroupCoordinator {
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), Error> {
         let wall = batch.wall;
-        // No member reads a topic during its restore.
+        // No member can read a topic while it is being restored.
         let is_restoring =
             |name: &TopicName| self.image.topic(name.as_str()).is_some_and(|topic| topic.history.is_restoring);
         let is_restore = commits.iter().all(|(_, commit)| is_restoring(&commit.partition.topic));
@@ -244,12 +239,12 @@ impl GroupCoordinator {
         })
     }
 
-    /// Deletes the groups that had no members for the time of `offsets.retention.minutes`, and the offsets of topics
-    /// that a group has not read for that time.
+    /// Deletes the groups that have been empty for `offsets.retention.minutes`, and a group's offsets in topics that it
+    /// has not read for that long.
     pub(super) fn expire_groups(&mut self, batch: &mut CallBatch) {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
         let latest = batch.time_for_ages.millis().saturating_sub(retention);
-        // The last member that left has changed its group.
+        // `changed_at` was updated when the last member left.
         let old =
             self.groups.iter().filter(|(_, group)| group.member_count() == 0 && group.changed_at.millis() <= latest);
         let old: Vec<_> = old.map(|(id, _)| id.clone()).collect();
@@ -344,7 +339,7 @@ fn check_expected(group: &Group, commits: &[(TopicId, OffsetCommit)]) -> Result<
         }
 
         let current = group.committed(&at.topic, *topic_id, at.partition).map(|offset| offset.next_offset);
-        // A repeated request finds its own offset.
+        // A retry succeeds: the committed offset is then the one that its first attempt wrote.
         if expected.is_some() && *expected != current && current != Some(*next_offset) {
             return Err(CommitError::OffsetChanged { partition: at.clone(), current }.into());
         }

@@ -1,5 +1,6 @@
-//! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`CallBatch`] has the
-//! time and collects the records to write.
+//! Manages all groups of one `__consumer_offsets` partition, and the timeouts of their members.
+//!
+//! This module does no I/O: [`CallBatch`] supplies the time and collects the records to write.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,11 +23,12 @@ use crate::coordinator::{Producers, StateLimit};
 
 pub(super) type CallBatch = crate::coordinator::CallBatch<LogEntry>;
 
-/// The estimated bytes of a coordinator's groups. One user gets only an eighth, because a node can have all 50
-/// coordinators.
+/// The limit on the estimated memory of one coordinator's groups. A user may use only an eighth of it, because a single
+/// node can run all 50 coordinators.
 pub type GroupMemory = StateLimit<{ 256 << 20 }, { 32 << 20 }>;
 
-/// The groups, as if all records of the current [`CallBatch`] were written.
+/// The state of all groups in one partition. It already reflects the records of the current [`CallBatch`], which have
+/// not been written yet.
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
@@ -35,40 +37,44 @@ pub struct GroupCoordinator {
     pub(super) producers: Producers,
     pub(super) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
-    /// No session ends before this time.
+    /// When to check for expired member sessions next. None expires before this time.
     next_check: Option<Instant>,
-    /// When to look for groups that are no longer used.
+    /// When to look for groups and offsets whose retention time has expired.
     next_cleaning: Option<Instant>,
-    /// No time limit of a barrier ends before this time.
+    /// When to check the timeouts of classic groups next. None expires before this time.
     pub(super) next_barrier_check: Option<Instant>,
     pub(super) waiting: PendingReplies,
-    /// The credentials that members have last presented to this coordinator. A revocation removes its members.
+    /// The credential that each member last presented to this coordinator. A member is removed when its credential is
+    /// revoked.
     pub(super) credentials: BTreeMap<(GroupId, MemberId), Credential>,
 }
 
-/// How often sessions are checked at most. A node may have many thousands.
+/// The minimum interval between checks for expired sessions. A node may have many thousands of sessions.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often to look for groups that are no longer used.
+/// How often to look for groups and offsets whose retention time has expired.
 const CLEANING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// If a check is this late, the node was suspended or could not write, and members could not call.
+/// If the check for expired sessions runs more than this late, the node was suspended or unable to write. Members could
+/// not send heartbeats meanwhile, so the coordinator extends their deadlines instead of removing them.
 pub(super) const STALL: Duration = Duration::from_secs(5);
 
-/// The time limit of a member, and the way to wake its waiting request.
+/// A member's session deadline, and the channel that wakes its waiting request.
 #[derive(Debug)]
 struct MemberSession {
     deadline: Instant,
-    /// When to write that the member is idle, unless it gets records before.
+    /// When to record in the log that the member is idle (not processing records). Cancelled if the member receives
+    /// records before then.
     idle_at: Option<Instant>,
-    /// The state that a Kafka client has to leave, and when its rebalance timeout ends.
+    /// The running rebalance timeout of a Kafka client that must act on a rebalance: the version of the member's
+    /// assignment when the timeout started, and the deadline.
     rebalance: Option<(MemberEpoch, Instant)>,
-    /// The number of the member's last call.
+    /// The sequence number of the member's last call.
     call: u64,
-    /// Whether the member comes from the log, and this coordinator has not heard of it since.
+    /// Whether the member was loaded from the log and has not contacted this coordinator yet.
     is_inherited: bool,
-    /// Waiting requests go on when it is dropped.
+    /// Notifies the member's waiting requests of an assignment change. Dropping the sender also wakes them.
     news: watch::Sender<()>,
-    /// Has seen the news before the member's last call.
+    /// A receiver of `news` that reports only the assignment changes since the member's last request.
     seen: watch::Receiver<()>,
 }
 
@@ -88,7 +94,7 @@ impl GroupCoordinator {
         state.note_time(record, written);
     }
 
-    /// Ends a replay. The time limit of each member begins anew.
+    /// Completes the replay, and restarts every member's timeout.
     pub fn begin(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
         self.groups.retain(|_, group| !group.is_deleted());
         self.groups.values().for_each(|group| self.memory.add(group.principal.as_ref(), group.bytes()));
@@ -114,7 +120,7 @@ impl GroupCoordinator {
         self.next_check = Some(now + CHECK_INTERVAL);
     }
 
-    /// Takes a new image of the topics: groups get new partitions, and offsets of deleted topics are removed.
+    /// Applies new metadata: assigns new partitions to the groups, and removes the offsets of deleted topics.
     pub fn refresh(&mut self, image: Arc<MetadataImage>, batch: &mut CallBatch) {
         let old = std::mem::replace(&mut self.image, image);
         if !self.image.accounts.revision.is(&old.accounts.revision) {
@@ -142,7 +148,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Removes the members that were silent for too long, and the groups and offsets that were not used for too long.
+    /// Removes the members that have timed out, and the groups and offsets whose retention time has expired.
     pub fn expire(&mut self, batch: &mut CallBatch) {
         self.expire_members(batch);
         self.expire_barriers(batch);
@@ -168,7 +174,7 @@ impl GroupCoordinator {
         let late = self.sessions.iter().filter(|(_, session)| session.deadline <= batch.now);
         let late: Vec<_> = late.map(|(key, _)| key.clone()).collect();
         for (group, member) in late {
-            tracing::info!(%group, %member, "a member was silent for too long and leaves its group");
+            tracing::info!(%group, %member, "a member timed out and was removed from its group");
             self.leave(batch, &group, &member);
         }
         self.note_idle_members(batch);
@@ -182,11 +188,12 @@ impl GroupCoordinator {
         self.next_check.into_iter().chain(self.next_barrier_check).chain(self.next_cleaning).min()
     }
 
-    /// Adds a member, or changes the subscription of a member that presents its state. In topics that are new to it,
-    /// the group begins at `starts`. These offsets are stored, so that nothing is skipped until the first poll.
+    /// Adds a member or, if `presented` is set, changes an existing member's subscription. In topics that are new to
+    /// the group, reading starts at `starts`. These offsets are committed immediately, so that records written before
+    /// the first poll are not skipped.
     ///
     /// # Errors
-    /// As [`GroupChange::join`] and [`GroupChange::resubscribe`].
+    /// See [`GroupChange::join`] and [`GroupChange::resubscribe`].
     pub fn join(
         &mut self,
         batch: &mut CallBatch,
@@ -199,7 +206,8 @@ impl GroupCoordinator {
             return self.member_state(batch.now, group, member, Vec::new());
         }
 
-        // Kafka's members have no offset before their first commit. A start could lie after the records that they read.
+        // Ignore `starts` in topics that are already in use. A Kafka member has no offset until its first commit, so a
+        // start offset could be ahead of the records that it is reading.
         let in_use = self.groups.get(group).map(|group| group.topics_in_use(&self.image)).unwrap_or_default();
         if presented.is_none() {
             self.end_barrier(batch, group)?;
@@ -219,7 +227,7 @@ impl GroupCoordinator {
             Ok(())
         })?;
         if presented.is_none() {
-            // A waiting poll of another client with this name ends, before it returns records.
+            // If another client with this member id has a waiting poll, end that poll before it returns records.
             self.sessions.insert((group.clone(), member.clone()), MemberSession::begin(batch.now, subscription));
             self.set_idle(batch, group, member, true);
         }
@@ -227,7 +235,7 @@ impl GroupCoordinator {
         self.member_state(batch.now, group, member, Vec::new())
     }
 
-    /// Handles a heartbeat or a poll. Positions that the member acknowledges are committed first.
+    /// Handles an HTTP member's heartbeat or poll. Positions that the member acknowledges are committed first.
     ///
     /// # Errors
     /// [`MemberError::Unknown`], [`MemberError::Fenced`]. Nothing was committed.
@@ -268,11 +276,12 @@ impl GroupCoordinator {
         self.member_state(batch.now, group, member, rejected)
     }
 
-    /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again
-    /// since: the end of an old connection may be noticed late.
+    /// Starts the timeout for a member's next request, once the response to its poll or heartbeat has been sent. Has no
+    /// effect if the member has made another request since, because the node may notice late that an old connection has
+    /// closed.
     ///
     /// # Errors
-    /// [`MemberError::Unknown`] if the member has left since the call, or another client has its name.
+    /// [`MemberError::Unknown`] if the member has left since the call, or another client has taken over its member id.
     pub(crate) fn end_call(
         &mut self,
         batch: &mut CallBatch,
@@ -287,7 +296,7 @@ impl GroupCoordinator {
             .filter(|session| session.is_inherited || session.call >= call);
         let session =
             session.filter(|_| !self.is_away(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
-        // A poll that began under the previous coordinator has a number of that one.
+        // A poll that started under the previous coordinator carries a call number from that coordinator.
         let is_inherited_poll = session.is_inherited && timeout == MemberTimeout::Processing;
         if session.call == call || is_inherited_poll {
             self.set_timeout(batch, group, member, timeout);
@@ -295,7 +304,8 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Changes when a member has news since its last call. `None` if its session has not had the call with this number.
+    /// Returns a receiver that is notified of assignment changes since the member's last call. Returns `None` if the
+    /// member's current session has not seen the call with this number.
     pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
         self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())
     }
@@ -305,7 +315,7 @@ impl GroupCoordinator {
         self.names.get(&topic)
     }
 
-    /// Sets how long a member may be silent from now on.
+    /// Restarts the member's timer with the given timeout.
     fn set_timeout(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else {
             return;
@@ -322,7 +332,8 @@ impl GroupCoordinator {
         self.note_timeout(batch, group, member, timeout);
     }
 
-    /// Begins or renews the session of a Kafka client. If it `must_act`, it has its rebalance timeout for that.
+    /// Starts or renews a Kafka client's session. If `must_act` is set, the client must also respond to the rebalance
+    /// within its rebalance timeout.
     pub(super) fn renew(&mut self, now: Instant, id: &GroupId, member: &MemberId, must_act: bool) {
         let Some(group) = self.groups.get(id) else { return };
         let Some((subscription, owned)) = group.subscriptions.get(member).zip(group.ownerships.get(member)) else {
@@ -341,7 +352,8 @@ impl GroupCoordinator {
         self.next_check = Some(self.next_check.map_or(session.deadline, |at| at.min(session.deadline)));
     }
 
-    /// Ends a member, but keeps its share of the partitions for its session timeout. Returns whether it was there.
+    /// Marks a member as temporarily away: it keeps its partitions until its session times out. Returns whether the
+    /// member existed.
     pub fn mark_away(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId) -> bool {
         let is_known = self.groups.contains_key(group) && self.change(group, batch, |change| change.mark_away(member));
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
@@ -352,8 +364,8 @@ impl GroupCoordinator {
         is_known
     }
 
-    /// Lets a member join although another one with its instance id is active: the other one is held, so the next join
-    /// replaces it.
+    /// Allows a member to join even though an active member has the same instance id. The active member is marked as
+    /// away, so the next join replaces it.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].
@@ -366,7 +378,7 @@ impl GroupCoordinator {
         self.change(group, batch, |change| change.take_over(member, to))
     }
 
-    /// Removes a member. Returns whether it was there.
+    /// Removes a member. Returns whether the member existed.
     pub fn leave(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId) -> bool {
         self.sessions.remove(&(group.clone(), member.clone()));
         if !self.groups.contains_key(group) {
@@ -377,7 +389,7 @@ impl GroupCoordinator {
         let has_left = self.change(group, batch, |change| {
             change.await_topics_of(member, &image, wall);
             let has_left = change.leave(member, &image);
-            // An HTTP member may get its first partition from one of Kafka's clients.
+            // An HTTP member may inherit its first partition from a Kafka client.
             change.begin_http_topics(&image, wall);
             has_left
         });
@@ -387,7 +399,7 @@ impl GroupCoordinator {
         has_left || self.leave_barrier(batch, group, member)
     }
 
-    /// Changes a group, and wakes the members that have news of it.
+    /// Changes a group, and wakes the members whose assignment is affected.
     pub(super) fn change<T>(
         &mut self,
         id: &GroupId,
@@ -421,7 +433,8 @@ impl GroupCoordinator {
         result
     }
 
-    /// Wakes the members that have a partition to give up, or can get one.
+    /// Ends the long polls of the members that must give up a partition or can receive one, so that they learn of the
+    /// change.
     pub(super) fn wake_members(&self, id: &GroupId) {
         let Some(group) = self.groups.get(id) else { return };
         for member in group.subscriptions.keys().filter(|member| group.is_http(member) && group.has_news(member)) {
@@ -465,21 +478,22 @@ fn session_timeout(subscription: &GroupSubscription) -> Duration {
     millis(subscription.session_timeout_ms)
 }
 
-/// A member is idle if it has got no records for this long after a call. So the polls of a busy member cause no further
-/// writes.
+/// How long a member must receive no records before the log marks it as idle (not processing records). The delay keeps
+/// a busy member's polls from causing extra writes to the log.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Keeps in the log whether a member may be processing records. The next coordinator takes the member's time limit from
-/// that.
+/// Records in the log whether each member may be processing records. After a failover, the new coordinator uses this to
+/// choose the member's timeout.
 impl GroupCoordinator {
-    /// Whether the log allows that the member is processing the records of a poll.
+    /// Whether, according to the log, the member may be processing the records of a poll.
     fn may_be_processing(&self, group: &GroupId, member: &MemberId) -> bool {
         let group = self.groups.get(group).filter(|group| group.is_http(member));
         let ownership = group.and_then(|group| group.ownerships.get(member));
         ownership.is_some_and(|ownership| !ownership.is_idle && !ownership.is_away())
     }
 
-    /// Writes at once that a member has got records. That it has none is written after [`IDLE_AFTER`].
+    /// Records in the log whether the member is processing records, so that a new coordinator can choose its timeout.
+    /// "Processing" is written immediately, and "idle" only after [`IDLE_AFTER`] without records.
     fn note_timeout(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let may_be_processing = self.may_be_processing(group, member);
         let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) else { return };
@@ -493,7 +507,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Writes which members have become idle.
+    /// Records in the log which members have become idle, meaning that they are not processing records.
     fn note_idle_members(&mut self, batch: &mut CallBatch) {
         let mut idle = Vec::new();
         for (names, session) in &mut self.sessions {
@@ -507,8 +521,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// No partition moves, so this does without [`GroupCoordinator::change`], which would look at all members of the
-    /// group.
+    /// Writes a member's idle flag. No partition moves, so this bypasses [`GroupCoordinator::change`], which would
+    /// visit every member of the group.
     fn set_idle(&mut self, batch: &mut CallBatch, id: &GroupId, member: &MemberId, is_idle: bool) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else {

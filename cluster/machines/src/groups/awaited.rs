@@ -1,5 +1,8 @@
-//! The topics that a group awaits while no member has subscribed to them. The group gets offset 0 in each when it is
-//! created, so its records are in the lag and in a backup, and a member that returns skips none.
+//! Awaited topics: topics that do not exist yet but that a group expects to read, even though no current member
+//! subscribes to them.
+//!
+//! When such a topic is created, the group gets offset 0 in it. The topic's records therefore count towards the group's
+//! lag, backups include the offset, and a member that returns skips no records.
 
 use tidegate_model::metadata::image::{MetadataImage, Topic};
 use tidegate_types::{MemberId, Offset, PartitionIndex, Timestamp, TopicName};
@@ -8,11 +11,12 @@ use super::member_state::Position;
 use super::membership::{GroupChange, compile};
 use super::state::{AwaitedTopic, AwaitedTopics, GroupRecord};
 
-/// The names and patterns that one group awaits. Beyond that, the oldest names go first.
+/// The maximum number of names and patterns that a group remembers for topics that do not exist yet. Beyond this limit,
+/// the oldest names are dropped first.
 const AWAITED_MAX: usize = 256;
 
 impl AwaitedTopic {
-    /// Returns a test for the names of topics.
+    /// Returns a predicate that tests whether a topic name matches.
     pub(super) fn matcher(&self) -> impl Fn(&TopicName) -> bool {
         let regex = if let Self::Pattern(pattern) = self { compile(pattern).ok() } else { None };
         move |name| match &regex {
@@ -23,7 +27,8 @@ impl AwaitedTopic {
 }
 
 impl GroupChange<'_> {
-    /// Awaits the topics that a leaving HTTP member would have got later.
+    /// Remembers a leaving HTTP member's topic pattern and its subscribed topics that do not exist yet, so that the
+    /// group reads such topics from the start once they are created.
     pub(super) fn await_topics_of(&mut self, member: &MemberId, image: &MetadataImage, wall: Timestamp) {
         let Some(subscription) = self.group.subscriptions.get(member).filter(|it| it.protocol.is_http()) else {
             return;
@@ -45,15 +50,15 @@ impl GroupChange<'_> {
         self.set_awaited(by_value.into_iter().rev().take(AWAITED_MAX).collect());
     }
 
-    /// Stores the first offset in those of the `new` topics that the group awaits. [`GroupChange::complete_topics`]
-    /// adds the others.
+    /// Commits offset 0 in partition 0 of every `new` topic whose creation the group was waiting for.
+    /// [`GroupChange::complete_topics`] adds the offsets of the other partitions.
     pub(super) fn begin_awaited(&mut self, new: &[&Topic], wall: Timestamp) {
         if new.is_empty() {
             return;
         }
         for (awaited, since) in self.group.awaited.clone() {
             let is_match = awaited.matcher();
-            // After a replay all topics are new, also those whose offsets the group has given up.
+            // After a replay, `new` contains all topics, including those whose offsets the group has dropped.
             let is_later = |topic: &Topic| matches!(awaited, AwaitedTopic::Name(_)) || topic.created_at >= since;
             for topic in new.iter().filter(|topic| is_later(topic) && is_match(&topic.name)) {
                 if self.group.offsets_in(&topic.name).next().is_none() {
@@ -69,7 +74,7 @@ impl GroupChange<'_> {
         }
     }
 
-    /// No longer awaits the topics for which `is_meant` holds.
+    /// Stops waiting for the creation of the topics for which `is_meant` returns true.
     pub(super) fn forget_awaited(&mut self, is_meant: impl Fn(&AwaitedTopic, Timestamp) -> bool) {
         let mut awaited = self.group.awaited.clone();
         awaited.retain(|topic, since| !is_meant(topic, *since));

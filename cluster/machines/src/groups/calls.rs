@@ -1,4 +1,4 @@
-//! The calls to a coordinator. They are the same whether they come from this node or from another one.
+//! The calls that a group coordinator accepts, and its replies. Local and remote callers use the same types.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -28,7 +28,7 @@ use super::transactions::TransactionalOffsets;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupCall {
-    /// Asks what a member has to know before it joins.
+    /// Sent before a join, to learn in which topics the group already has a position.
     Prepare {
         group: GroupId,
         member: MemberId,
@@ -41,18 +41,19 @@ pub enum GroupCall {
         starts: Vec<(Position, TopicName)>,
         takes_over: bool,
         credential: Option<Box<Credential>>,
-        /// The user; `None` without accounts.
+        /// The calling user; `None` if the cluster has no accounts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         caller: Option<Principal>,
     },
-    /// A heartbeat or a poll that may wait for `wait`.
+    /// An HTTP member's heartbeat or poll. `wait` is how long the request may wait.
     Call {
         group: GroupId,
         member: MemberId,
         progress: Progress,
         wait: Duration,
     },
-    /// Waits for at most `wait` until the member has news since its call with this number.
+    /// Waits up to `wait` for the member's assignment to change. `call` is the number of the member's last heartbeat or
+    /// poll; a change since that request ends the wait.
     News {
         group: GroupId,
         member: MemberId,
@@ -76,11 +77,12 @@ pub enum GroupCall {
         group: GroupId,
         member: Option<(MemberId, MemberEpoch)>,
         commits: Vec<(TopicId, OffsetCommit)>,
-        /// The user; `None` without accounts.
+        /// The calling user; `None` if the cluster has no accounts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         caller: Option<Principal>,
     },
-    /// Makes offsets pending, in the step of a transaction with this number.
+    /// Writes offsets that stay pending until their transaction commits. `number` identifies the request within the
+    /// transaction.
     WriteOffsets {
         group: GroupId,
         producer: ProducerEpoch,
@@ -91,7 +93,7 @@ pub enum GroupCall {
     EndTransaction {
         marker: Marker,
     },
-    /// Revokes the passes of a producer.
+    /// Revokes a producer's verification guards (KIP-890), so that its late transactional writes are rejected.
     RevokeGuards {
         producer: ProducerEpoch,
     },
@@ -106,7 +108,7 @@ pub enum GroupCall {
         topic: TopicName,
     },
     List,
-    /// The committed offsets of all groups.
+    /// Lists the committed offsets of all groups.
     OffsetsByTopic,
     #[serde(skip)]
     Kafka {
@@ -124,12 +126,13 @@ pub enum GroupCall {
     },
 }
 
-/// The state that a member presents, and the positions that it acknowledges.
+/// What a member reports with a request: the version of its assignment, and the positions to commit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Progress {
     pub presented: MemberEpoch,
     pub acknowledged: Vec<Position>,
-    /// The logs of these positions. A coordinator calls no other node.
+    /// The offsets and leader epochs of the partitions that the positions refer to. The caller supplies them because a
+    /// coordinator never calls another node.
     pub logs: LogStates,
 }
 
@@ -137,14 +140,15 @@ pub struct Progress {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupReply {
-    /// The topics in which the group goes on.
+    /// The topics in which the group already has a position to continue from.
     Prepared(HashSet<TopicId>),
     Member(Box<MemberState>),
-    /// Whether the member was there.
+    /// Whether the member existed.
     Left(bool),
-    /// Whether this marker has ended a transaction. If not, nothing proves that the coordinator still leads.
+    /// Whether the marker ended an open transaction. If false, the marker was not written to the log, so the reply may
+    /// come from a coordinator that has already been replaced.
     TransactionEnded(bool),
-    /// The first offset of the producer's open transaction.
+    /// The producer's verification guards were revoked. Contains the first offset of its open transaction, if any.
     GuardsRevoked(Option<Offset>),
     Described(Option<GroupDescription>),
     Listed(Vec<GroupSummary>),
@@ -158,13 +162,13 @@ pub enum GroupReply {
     Guard(VerificationGuard),
     #[serde(skip)]
     Fetched(Vec<(TopicPartition, FetchedOffset)>),
-    /// The partitions whose offsets were not deleted.
+    /// The partitions whose offsets were not deleted, because a member reads their topic.
     #[serde(skip)]
     InUse(Vec<PartitionRef>),
 }
 
 impl GroupCoordinator {
-    /// Decides a call. [`GroupCall::News`] is answered at once.
+    /// Handles a call without waiting, even if it is the long poll [`GroupCall::News`].
     pub(super) fn decide(&mut self, batch: &mut CallBatch, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
@@ -189,18 +193,12 @@ impl GroupCoordinator {
                 GroupReply::Done
             }
             GroupCall::Leave { group, member, progress, keeps_partitions } => {
-                // A member that is fenced has nothing to commit, and another client may go on under its name.
+                // A fenced member has nothing to commit, and another client may be using its member id.
                 let is_fenced = progress
                     .is_some_and(|last| self.progress(batch, (&group, &member), &last, Duration::ZERO).is_err());
                 let may_leave = !is_fenced || self.is_away(&group, &member);
-                GroupReply::Left(
-                    may_leave
-                        && if keeps_partitions {
-                            self.mark_away(batch, &group, &member)
-                        } else {
-                            self.leave(batch, &group, &member)
-                        },
-                )
+                let leave = if keeps_partitions { Self::mark_away } else { Self::leave };
+                GroupReply::Left(may_leave && leave(self, batch, &group, &member))
             }
             GroupCall::Commit { group, member, mut commits, caller } => {
                 commits.extend(self.left_out(&group, &commits));

@@ -1,7 +1,7 @@
-//! The cursor of a member: its positions, and what it knows of its partitions. Clients keep it as opaque text, so the
-//! node stores no position of a reader.
+//! A member's cursor, which encodes its read positions and the version of its assignment. Clients keep the cursor as
+//! opaque text, so the node stores no read positions.
 //!
-//! A repeated request has the same cursor and gets the same records.
+//! A retry carries the same cursor and therefore returns the same records.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +15,10 @@ use super::membership::MemberEpoch;
 use super::state::CommittedOffset;
 
 const VERSION: u8 = 1;
-/// The first byte of a cursor that has a tombstone floor for each partition.
+/// The version byte of a cursor that also stores, for each partition, the offset below which the reader needs no
+/// tombstones.
 const VERSION_WITH_HORIZONS: u8 = 3;
-/// The first byte of a cursor that also has origins.
+/// The version byte of a cursor that also stores the member's start offsets in newly assigned partitions.
 const VERSION_WITH_ORIGINS: u8 = 5;
 
 /// The next offset in a partition.
@@ -26,7 +27,8 @@ pub struct CursorPosition {
     pub next_offset: Offset,
     /// The leader epoch in which the offset was read.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// As [`LogPosition::tombstone_horizon`]. Only a cursor has it.
+    /// The offset below which the reader needs no tombstones; see [`LogPosition::tombstone_horizon`]. It is stored only
+    /// in cursors, not in committed offsets.
     #[serde(skip)]
     pub tombstone_horizon: Offset,
 }
@@ -48,13 +50,14 @@ impl From<&CommittedOffset> for CursorPosition {
 pub struct GroupCursor {
     pub presented: MemberEpoch,
     pub positions: BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
-    /// Where the member has begun in the partitions that the cursor of its poll has lacked. A transaction takes these
-    /// offsets as its condition.
+    /// The offsets at which the member started to read the partitions that it received in this poll. A transaction that
+    /// commits this cursor uses them as the expected offsets of its conditional commit, because the previous cursor has
+    /// no position in these partitions.
     pub origins: BTreeMap<(TopicId, PartitionIndex), Offset>,
 }
 
 impl GroupCursor {
-    /// The same cursor with other positions.
+    /// Returns a cursor for the same version of the member's assignment that contains only `positions`.
     #[must_use]
     pub fn at(&self, positions: impl Iterator<Item = LogPosition>) -> Self {
         let entry = |at: LogPosition| {
@@ -70,13 +73,14 @@ impl GroupCursor {
         Self { presented: self.presented, positions: positions.map(entry).collect(), origins: BTreeMap::new() }
     }
 
-    /// Identifies the revocation that a call with this cursor confirms; `None` if the member has nothing to give up.
+    /// The id of the partition revocation that the member confirms by sending this cursor back; `None` if it has no
+    /// partitions to give up.
     pub fn revocation(&self) -> Option<i32> {
         Some(self.presented.revocation).filter(|revocation| *revocation != 0)
     }
 
-    /// Whether acknowledging this cursor also acknowledges `other`: it is nowhere behind, and confirms the same
-    /// revocation.
+    /// Whether acknowledging this cursor also acknowledges `other`. That is the case if this cursor is not behind
+    /// `other` in any partition and confirms the same revocation.
     pub fn covers(&self, other: &Self) -> bool {
         let is_reached = |(key, at): (_, &CursorPosition)| match self.positions.get(key) {
             Some(own) => own.next_offset >= at.next_offset,
@@ -86,14 +90,14 @@ impl GroupCursor {
         is_confirmed && other.positions.iter().all(is_reached)
     }
 
-    /// The same cursor, but a call with it confirms no revocation.
+    /// Returns this cursor without its confirmation of a partition revocation. Sending the result back commits the same
+    /// positions, but does not release the partitions that the member was asked to give up.
     #[must_use]
     pub fn unconfirmed(mut self) -> Self {
         self.presented.revocation = 0;
         self
     }
 
-    /// The bytes of the cursor.
     pub fn encode(&self, group: &GroupId, member: &MemberId) -> Vec<u8> {
         let has_horizons = self.positions.values().any(|at| at.tombstone_horizon > at.next_offset);
         let version = match (self.origins.is_empty(), has_horizons) {
@@ -106,7 +110,7 @@ impl GroupCursor {
         put(&mut bytes, u64::from(self.presented.revocation.unsigned_abs()));
         let mut last = None;
         for ((topic, partition), position) in &self.positions {
-            // A topic is followed by its partitions, each as its number + 1. 0 ends them.
+            // Each topic is followed by its partitions, encoded as index + 1. A zero ends the list.
             if last != Some(topic) {
                 if last.is_some() {
                     put(&mut bytes, 0);
@@ -180,7 +184,7 @@ mod tests {
     }
 
     proptest! {
-        /// A cursor comes back as it was, and only to its member.
+        /// A cursor survives a round trip, and decodes only for the member that it was issued to.
         #[test]
         fn cursors_come_back(
             epoch in 0..i32::MAX,

@@ -1,4 +1,4 @@
-//! What Kafka's clients tell a coordinator, and what they get. These calls never cross to another node.
+//! The calls that Kafka clients make to a group coordinator, and the replies. They are never forwarded to another node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::assignor::Assignment;
 /// The protocol type of classic members that read topics.
 pub const CONSUMER: &str = "consumer";
 
-/// About the memory of a classic member and of one of its protocols, without their texts.
+/// The estimated memory of a classic member and of one of its protocols, excluding their strings.
 pub(super) const CLASSIC_MEMBER_BYTES: usize = 1_280;
 const PROTOCOL_BYTES: usize = 64;
 
@@ -22,7 +22,7 @@ const PROTOCOL_BYTES: usize = 64;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberProtocol {
-    /// Polls with a cursor.
+    /// Tidegate's HTTP protocol, in which each poll carries a cursor with the member's positions.
     #[default]
     Http,
     /// Kafka's `ConsumerGroupHeartbeat` (KIP-848).
@@ -46,10 +46,10 @@ impl MemberProtocol {
     }
 }
 
-/// The member that a request names.
+/// The fields that identify the member in a Kafka request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaMember {
-    /// Empty if the request names none.
+    /// The member id; empty if the request specifies no member.
     pub member_id: String,
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
@@ -58,7 +58,7 @@ pub struct KafkaMember {
 }
 
 impl KafkaMember {
-    /// Whether the request comes from outside the group.
+    /// Whether the request has no member id, instance id or generation, and thus comes from outside the group.
     pub(super) fn is_outsider(&self) -> bool {
         self.generation < 0 && self.member_id.is_empty() && self.instance_id.is_none()
     }
@@ -67,7 +67,7 @@ impl KafkaMember {
         MemberId::new(&self.member_id).map_or(MemberError::Unnamed, MemberError::Unknown)
     }
 
-    /// The member's id, if it agrees with the instance id. `holder` finds the member that has an instance id.
+    /// Returns the member id after checking that it matches the instance id. `holder` looks up a member by instance id.
     pub(super) fn id<'g>(&self, holder: impl FnOnce(&str) -> Option<&'g MemberId>) -> Result<MemberId, MemberError> {
         match self.instance_id.as_deref().map(holder) {
             Some(None) => Err(self.unknown()),
@@ -82,7 +82,7 @@ impl KafkaMember {
 pub struct ClassicProtocol {
     /// The name, such as `range`.
     pub name: String,
-    /// What the member tells the assignor.
+    /// The member's input for the assignor.
     pub metadata: Bytes,
 }
 
@@ -92,25 +92,24 @@ impl ClassicProtocol {
     }
 }
 
-/// What a classic member says of itself.
+/// The properties that a classic member sends in `JoinGroup`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMember {
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// A name that the client has chosen for its program.
     pub client_id: String,
     /// The address of the client.
     pub client_host: String,
     /// How long the member may take to join again, in ms.
     pub rebalance_timeout_ms: i32,
-    /// How long the member may be silent, in ms.
+    /// How long the member may go without a heartbeat.
     pub session_timeout_ms: i32,
-    /// Its assignors, the preferred one first.
+    /// The assignors that the member supports, the preferred one first.
     pub protocols: Vec<ClassicProtocol>,
 }
 
 impl ClassicMember {
-    /// About its memory, in bytes. Its part of a record is smaller.
+    /// The member's estimated memory usage. Its encoding in the log is smaller.
     pub(super) fn bytes(&self) -> usize {
         let texts = self.instance_id.as_ref().map_or(0, String::len) + self.client_id.len();
         CLASSIC_MEMBER_BYTES + texts + self.protocols.iter().map(ClassicProtocol::bytes).sum::<usize>()
@@ -124,20 +123,19 @@ impl ClassicMember {
 /// A `JoinGroup`.
 #[derive(Debug, Clone)]
 pub struct ClassicJoin {
-    /// Empty if the client has no id yet.
+    /// The member id; empty if the client has none yet.
     pub member_id: String,
-    /// `consumer`, `connect`, or any other name that all members have.
+    /// `consumer`, `connect`, or any other name. It must be the same for all members.
     pub protocol_type: String,
-    /// The member.
     pub member: ClassicMember,
-    /// Whether the client repeats its request with an id that it is offered.
+    /// Whether the client can rejoin with a member id that the coordinator offers (`MEMBER_ID_REQUIRED`).
     pub takes_offer: bool,
-    /// Whether the client can lead without assigning.
+    /// Whether the client, as group leader, can be told to skip computing the assignment.
     pub can_skip_assignment: bool,
 }
 
 impl ClassicJoin {
-    /// Whether the client gets its id first, so that a repeated request adds no second member.
+    /// Whether the client must obtain a member id before it joins, so that a retry does not add a second member.
     pub(super) fn needs_offer(&self) -> bool {
         self.member_id.is_empty() && self.member.instance_id.is_none() && self.takes_offer
     }
@@ -147,45 +145,43 @@ impl ClassicJoin {
     }
 }
 
-/// The answer to a [`ClassicJoin`].
+/// The response to a [`ClassicJoin`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinOutcome {
     /// The client is a member.
     Joined(ClassicJoined),
-    /// The client has to join again with this id.
+    /// The client must send `JoinGroup` again with this member id (`MEMBER_ID_REQUIRED`).
     Offered(MemberId),
 }
 
 /// The generation that a member has joined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicJoined {
-    /// The member's id.
     pub member: MemberId,
-    /// The generation for its next requests.
+    /// The generation that the member must send in its next requests.
     pub generation: i32,
     /// The chosen assignor.
     pub protocol: String,
-    /// The member that assigns; `None` if the coordinator does.
+    /// The member that computes the assignment; `None` if the coordinator computes it.
     pub leader: Option<MemberId>,
-    /// Whether the assignment stays, although this member leads.
+    /// Whether this member is the leader but must keep the current assignment instead of computing a new one.
     pub skips_assignment: bool,
-    /// All members, for the leader only.
+    /// All members of the group. Only the group leader receives this list, to compute the assignment.
     pub members: Vec<GenerationMember>,
 }
 
 /// A member of a generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GenerationMember {
-    /// Its id.
     pub id: MemberId,
-    /// The member, with no protocol but the chosen one.
+    /// The member, with only the protocol that the group has chosen.
     pub member: ClassicMember,
-    /// What the leader has given it.
+    /// The assignment that the group leader gave the member.
     pub assignment: Bytes,
 }
 
 impl GenerationMember {
-    /// What it has told the chosen assignor.
+    /// The member's metadata for the chosen assignor.
     pub fn metadata(&self) -> Bytes {
         self.member.protocols.first().map(|protocol| protocol.metadata.clone()).unwrap_or_default()
     }
@@ -194,132 +190,122 @@ impl GenerationMember {
 /// A `SyncGroup`.
 #[derive(Debug, Clone, Default)]
 pub struct ClassicSync {
-    /// The member.
     pub member: KafkaMember,
     /// The protocol type that the client expects.
     pub protocol_type: Option<String>,
     /// The assignor that the client expects.
     pub protocol: Option<String>,
-    /// What the leader gives to each member.
+    /// The group leader's assignment for each member.
     pub assignments: BTreeMap<MemberId, Bytes>,
 }
 
-/// The answer to a [`ClassicSync`].
+/// The response to a [`ClassicSync`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicSynced {
-    /// The group's protocol type.
     pub protocol_type: String,
     /// The chosen assignor.
     pub protocol: Option<String>,
-    /// The member's part.
+    /// This member's assignment.
     pub assignment: Bytes,
 }
 
 /// A `ConsumerGroupHeartbeat`. `None` means that a field has not changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerHeartbeat {
-    /// The member, with its epoch or one of the constants of this type.
+    /// The member. Its `generation` is the member epoch, or `JOIN`, `LEAVE` or `STATIC_LEAVE`.
     pub member: KafkaMember,
-    /// A name that the client has chosen for its program.
     pub client_id: String,
     /// The address of the client.
     pub client_host: String,
-    /// The rack of the client.
     pub rack: Option<String>,
     /// How long the member may take to give up partitions, in ms.
     pub rebalance_timeout_ms: Option<i32>,
-    /// Topics by name.
+    /// The names of the subscribed topics.
     pub topics: Option<BTreeSet<TopicName>>,
-    /// Topics by pattern. An empty text removes the pattern.
+    /// The subscribed topic pattern. An empty string removes the pattern.
     pub topic_regex: Option<String>,
     /// The assignor that the member prefers.
     pub assignor: Option<Assignor>,
-    /// The partitions that the member uses, by the public ids of their topics.
+    /// The partitions that the member reports as its own, keyed by the topic ids that clients see.
     pub owned: Option<Assignment>,
 }
 
 impl ConsumerHeartbeat {
-    /// The epoch of a member that joins.
+    /// The member epoch that a client sends to join the group.
     pub const JOIN: i32 = 0;
-    /// The epoch of a member that leaves.
+    /// The member epoch that a client sends to leave the group.
     pub const LEAVE: i32 = -1;
-    /// The epoch of a static member that will come back.
+    /// The member epoch that a static member sends to leave temporarily.
     pub const STATIC_LEAVE: i32 = -2;
 
-    /// Whether it has all fields of a join. Clients send those after an error.
+    /// Whether the heartbeat contains all the fields that a join requires. Clients send a full heartbeat after an
+    /// error.
     pub fn is_full(&self) -> bool {
         let has_topics = self.topics.is_some() || self.topic_regex.is_some();
         has_topics && self.rebalance_timeout_ms.is_some() && self.owned.is_some()
     }
 }
 
-/// The answer to a [`ConsumerHeartbeat`].
+/// The response to a [`ConsumerHeartbeat`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerState {
-    /// The member's epoch.
     pub epoch: i32,
     /// The time until the next heartbeat.
     pub heartbeat_interval: Duration,
-    /// The partitions that the member may use; `None` if it knows them.
+    /// The partitions that the member may read; `None` if the member already has this assignment.
     pub assignment: Option<Vec<AssignedTopic>>,
 }
 
 /// Partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AssignedTopic {
-    /// The topic's public id.
+    /// The topic id that clients see.
     pub id: TopicId,
-    /// Its name.
     pub name: TopicName,
-    /// The partitions.
     pub partitions: BTreeSet<PartitionIndex>,
 }
 
-/// A group in Kafka's terms.
+/// The summary of a group, as reported to Kafka clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KafkaGroup {
-    /// The group's name.
     pub group: GroupId,
-    /// Whether its clients assign, or it has never had a member.
+    /// Whether the group uses client-side assignment, or has never had a member.
     pub is_classic: bool,
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub state: &'static str,
     /// The protocol type; empty if the group has never had a member.
     pub protocol_type: String,
 }
 
-/// A group with its members, in Kafka's terms.
+/// A group and its members, as reported to Kafka clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KafkaGroupDescription {
-    /// The summary.
     pub summary: KafkaGroup,
-    /// The epoch or generation.
+    /// The group epoch or, for a classic group, its generation id.
     pub epoch: i32,
     /// Kafka's name of the assignor; empty if a classic group is not stable.
     pub assignor: String,
     /// The members of a classic group. They have metadata and assignments only while it is stable.
     pub classic_members: Vec<GenerationMember>,
-    /// The members of any other group.
+    /// The members of a group that is not classic.
     pub consumers: Vec<ConsumerDescription>,
 }
 
 /// A member that gets its partitions from the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerDescription {
-    /// Its names, epoch and subscription, as a heartbeat would state them.
+    /// The member's ids, epoch and subscription, in the form of a `ConsumerGroupHeartbeat`.
     pub stated: ConsumerHeartbeat,
-    /// Its protocol.
     pub protocol: MemberProtocol,
-    /// Its partitions.
     pub assignment: Vec<AssignedTopic>,
-    /// The partitions that it is to get.
+    /// The assignment that the member is moving towards.
     pub target: Vec<AssignedTopic>,
 }
 
-/// A call about one group.
+/// A Kafka client's request about one group.
 #[derive(Debug, Clone)]
 pub enum KafkaCall {
-    /// `new_id` is used if the client has no id.
+    /// A `JoinGroup`. `new_id` becomes the member id if the client has none yet.
     Join {
         join: ClassicJoin,
         new_id: MemberId,
@@ -336,10 +322,11 @@ pub(super) type KafkaResult = Result<KafkaReply, MemberError>;
 /// The reply to a [`KafkaCall`].
 #[derive(Debug)]
 pub enum KafkaReply {
-    /// The reply comes when the other members are there. It never comes if the coordinator ends.
+    /// The reply is sent when the other members have caught up with the rebalance. It is never sent if the coordinator
+    /// stops first.
     Later(oneshot::Receiver<KafkaResult>),
     Joined(ClassicJoined),
-    /// The client has to join again with this id.
+    /// The client must send `JoinGroup` again with this member id (`MEMBER_ID_REQUIRED`).
     Offered(MemberId),
     Synced(ClassicSynced),
     Left(Vec<Result<(), MemberError>>),

@@ -1,4 +1,5 @@
-//! The offsets of Kafka's clients. Any number is stored as it is, and a partition without a commit has no offset.
+//! Commits, fetches and deletes offsets for Kafka clients. Any offset value is stored unchanged, and a partition has no
+//! offset until one is committed.
 
 use tidegate_model::error::{CommitError, Error, TransactionError};
 use tidegate_model::log_state::PartitionRef;
@@ -14,35 +15,36 @@ use super::state::{CommittedOffset, Group, GroupRecord, nearest_offset};
 /// An offset as Kafka's clients commit it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KafkaOffset {
-    /// The offset of the next record to read. The log need not have it.
+    /// The offset of the next record to read. It may be outside the log's range.
     pub offset: i64,
     /// The leader epoch of the last record that was read.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// A text of the client.
+    /// Free-form text that the client stores with the offset.
     pub metadata: String,
 }
 
 /// What a group has stored for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedOffset {
-    /// The committed offset.
     pub committed: Option<KafkaOffset>,
-    /// Whether an open transaction may replace it.
+    /// Whether an open transaction may still replace the committed offset.
     pub is_pending: bool,
 }
 
-/// A call from the coordinator's own node.
+/// An offset request from a Kafka client. It always comes from the coordinator's own node.
 #[derive(Debug, Clone)]
 pub enum OffsetsCall {
-    /// Returns `Guard`.
+    /// Requests the verification guard (KIP-890) that a producer needs to commit offsets in a transaction. Returns
+    /// `Guard`.
     Guard(KafkaProducer),
     Commit(KafkaCommit),
-    /// Returns `Fetched`; without `partitions`, for all that have an offset.
+    /// Fetches committed offsets, and returns `Fetched`. If `partitions` is `None`, the reply covers every partition
+    /// that has an offset.
     Fetch {
         member: KafkaMember,
         partitions: Option<Vec<TopicPartition>>,
     },
-    /// Returns `InUse`.
+    /// Deletes the offsets of these partitions. Returns `InUse` with those skipped because a member reads their topic.
     Delete(Vec<PartitionRef>),
 }
 
@@ -50,13 +52,13 @@ pub enum OffsetsCall {
 pub struct KafkaCommit {
     pub member: KafkaMember,
     pub offsets: Vec<(PartitionRef, KafkaOffset)>,
-    /// `None` outside of a transaction.
+    /// The producer's verification guard (KIP-890); `None` if the commit is not transactional.
     pub guard: Option<VerificationGuard>,
     pub caller: Option<Principal>,
 }
 
 impl GroupCoordinator {
-    /// Commits all offsets or makes them pending, or changes nothing.
+    /// Commits the offsets or, in a transaction, makes them pending. If any offset is rejected, nothing changes.
     pub(super) fn commit_for_kafka(
         &mut self,
         batch: &mut CallBatch,
@@ -66,7 +68,7 @@ impl GroupCoordinator {
         let KafkaCommit { member, offsets, guard, caller } = commit;
         let partitions = offsets.iter().map(|(of, _)| (of.id, of.partition));
         self.check_kafka_commit(batch.now, id, &member, guard.is_some(), partitions)?;
-        // A topic was created or deleted just now. The client repeats its request.
+        // A topic has just been created or deleted. The client will retry.
         if offsets.iter().any(|(of, _)| self.name(of.id).is_none()) {
             return Err(Error::LeaderUnavailable);
         }
@@ -115,7 +117,8 @@ impl GroupCoordinator {
         Ok(partitions.unwrap_or_else(|| all.collect()).into_iter().map(fetch).collect())
     }
 
-    /// Deletes the offsets of those partitions whose topic no member reads. Returns the others.
+    /// Deletes the offsets of the given partitions, except in topics that a member reads. Returns the partitions that
+    /// were skipped.
     pub(super) fn delete_for_kafka(
         &mut self,
         batch: &mut CallBatch,
@@ -165,7 +168,8 @@ mod tests {
     use crate::coordinator::StateMachine as _;
     use crate::groups::log_record::LogEntry;
 
-    /// The most records of a step, each with the most metadata, would exceed the limit of their partition.
+    /// If only records were counted, a full call batch with the largest metadata would exceed the partition's size
+    /// limit.
     #[test]
     fn metadata_counts_for_the_size_of_a_call_batch() {
         let topic = TopicName::new("t").unwrap();

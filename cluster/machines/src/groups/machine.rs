@@ -1,4 +1,4 @@
-//! The groups as the state machine of a coordinator.
+//! Implements the coordinator state machine trait for consumer groups.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 json_messages!(GroupCall, GroupReply);
 
 impl StateMachine for GroupCoordinator {
-    /// As in Kafka.
+    /// `__consumer_offsets`, set up as in Kafka.
     const TOPIC: InternalTopic = InternalTopic {
         name: OFFSETS_TOPIC,
         partitions: 50,
@@ -121,7 +121,8 @@ impl StateMachine for GroupCoordinator {
         self.decide(batch, call).map(Answer::Now)
     }
 
-    /// The only effects are the replies to requests that wait at a barrier. They need no task.
+    /// Sends the replies to waiting `JoinGroup` and `SyncGroup` requests. Groups have no other effects, so no task is
+    /// needed.
     fn take_effects(&mut self) -> Vec<Self::Effect> {
         self.waiting.send();
         Vec::new()

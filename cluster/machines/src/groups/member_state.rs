@@ -1,4 +1,4 @@
-//! What a member tells its coordinator in a call, and what it gets.
+//! The data that an HTTP member exchanges with its coordinator: positions, assigned partitions and timeouts.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ pub struct Position {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// The offset that a position means now. It is lower than the position's own if the log has lost its end.
+/// Maps a position to the offset at which reading resumes. The result is below the position's offset if the log has
+/// been truncated.
 pub(crate) type ResumeAt<'a> = &'a dyn Fn(&TopicName, PartitionIndex, CursorPosition) -> Offset;
 
 /// A partition that a member may read.
@@ -32,30 +33,33 @@ pub struct OwnedPartition {
     pub committed: Option<CursorPosition>,
 }
 
-/// The answer to a member's call.
+/// The reply to a member's call.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MemberState {
     pub presented: MemberEpoch,
     pub owned: Vec<OwnedPartition>,
     /// The acknowledged positions that were refused, because the member no longer has their partitions.
     pub rejected: Vec<Position>,
-    /// Changes when the member has to call again: it has to give up a partition, or can get one. `None` on another
-    /// node.
+    /// Notified when the member must call again, because it has a partition to give up or can receive one. `None` if
+    /// the reply was sent to another node.
     #[serde(skip)]
     pub news: Option<watch::Receiver<()>>,
-    /// The number of this call, for [`GroupCoordinator::end_call`](super::all_groups::GroupCoordinator::end_call).
+    /// The sequence number of the member's request. After sending the response, the node passes it to
+    /// [`GroupCoordinator::end_call`](super::all_groups::GroupCoordinator::end_call), which starts the timeout for the
+    /// member's next request.
     pub call: u64,
     pub subscription: GroupSubscription,
-    /// The time until the log says that the member is idle; zero if it says so now.
+    /// The time until the coordinator marks the member as idle (not processing records) in its log; zero if no such
+    /// write is scheduled. After a failover, an idle member gets only its session timeout.
     pub idle_in: Duration,
 }
 
-/// How long a member may be silent.
+/// The timeout within which a member must make its next call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberTimeout {
-    /// The session timeout, after the wait that the request has asked for.
+    /// The session timeout, plus the wait time that the request asked for.
     Session { wait: Duration },
-    /// The time for processing records.
+    /// The time allowed for processing the records of a poll.
     Processing,
 }

@@ -1,4 +1,5 @@
-//! Members that join, leave, and exchange partitions: the decisions of KIP-848, without I/O and time.
+//! Handles joins and departures, and moves partitions between members, as in KIP-848. It uses no I/O and no clock.
+//! A member's *target* is the assignment that the assignor has computed for it.
 //!
 //! ```text
 //!   join, leave, topics change ─> new targets for all members, in a new epoch
@@ -20,18 +21,19 @@ use super::kafka_calls::MemberProtocol;
 use super::log_record::GroupRecord;
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 
-/// What a member's request says of the member's state.
+/// The version of its assignment that a member sends with each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberEpoch {
-    /// The epoch that the member knows.
+    /// The member epoch that the client last received.
     pub epoch: i32,
-    /// The last revocation that the member has followed: it no longer uses the partitions of that revocation. 0 if
+    /// The last revocation that the member has completed, meaning that it no longer reads the revoked partitions. 0 if
     /// there was none.
     pub revocation: i32,
 }
 
 impl Group {
-    /// The assignor of the HTTP members, or else the one that most members of KIP-848 have.
+    /// The assignor that the group uses: that chosen by its HTTP members or, if there are none, the one that most
+    /// KIP-848 members prefer.
     pub(super) fn assignor(&self) -> Assignor {
         let of = |protocol| self.subscriptions.values().filter(move |it| it.protocol == protocol).map(|it| it.assignor);
         let votes = |assignor: &Assignor| of(MemberProtocol::Consumer).filter(|named| named == assignor).count();
@@ -61,8 +63,8 @@ impl GroupChange<'_> {
         self.records.push(record);
     }
 
-    /// Adds a member. If the member exists, another client has taken its name, or the client has started again:
-    /// requests with the old epoch are refused from now on.
+    /// Adds a member. If the member id already exists, the client has restarted or another client has taken over the
+    /// id, so requests with the old epoch are rejected from now on.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`], [`MemberError::InstanceInUse`].
@@ -73,7 +75,7 @@ impl GroupChange<'_> {
         image: &MetadataImage,
     ) -> Result<(), MemberError> {
         self.succeed(member, &subscription)?;
-        // A Kafka client that comes back begins no new epoch, because classic members would have to join again.
+        // A returning Kafka client does not start a new epoch, because that would force classic members to rejoin.
         let is_forced = subscription.protocol.is_http() || self.group.is_http(member);
         if self.group.ownerships.contains_key(member) {
             self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(Ownership::default()) });
@@ -84,10 +86,10 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Changes the subscription of a member that goes on with its partitions.
+    /// Changes an existing member's subscription without making it rejoin.
     ///
     /// # Errors
-    /// As [`GroupChange::call`] and [`GroupChange::join`].
+    /// See [`GroupChange::call`] and [`GroupChange::join`].
     pub(crate) fn resubscribe(
         &mut self,
         member: &MemberId,
@@ -115,8 +117,8 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Handles a call of a member, in which it may have confirmed a revocation. Afterwards its [`Ownership`] is up to
-    /// date.
+    /// Handles a member's heartbeat or poll, which may confirm that it has given up revoked partitions, and updates the
+    /// member's [`Ownership`].
     ///
     /// # Errors
     /// [`MemberError::Unknown`], [`MemberError::Fenced`].
@@ -126,7 +128,8 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Removes a member. Others get its partitions at their next call. Returns whether it was there.
+    /// Removes a member. The other members receive its partitions on their next call. Returns whether the member
+    /// existed.
     pub(crate) fn leave(&mut self, member: &MemberId, image: &MetadataImage) -> bool {
         if !self.group.subscriptions.contains_key(member) {
             return false;
@@ -136,7 +139,8 @@ impl GroupChange<'_> {
         true
     }
 
-    /// Ends a member, but keeps its share of the partitions for a member that comes back. Returns whether it was there.
+    /// Marks a member as temporarily away, and reserves its partitions for its return. Returns whether the member
+    /// existed.
     pub(crate) fn mark_away(&mut self, member: &MemberId) -> bool {
         let Some(ownership) = self.group.ownerships.get(member) else { return false };
         if !ownership.is_away() {
@@ -145,7 +149,8 @@ impl GroupChange<'_> {
         true
     }
 
-    /// Holds the partitions of the member that keeps another one with this subscription from joining.
+    /// If another member has the instance id in `subscription`, marks that member as away so that `member` can replace
+    /// it.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].
@@ -158,16 +163,16 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Another member with the same instance id.
+    /// Finds a member other than `member` that has the instance id in `subscription`.
     fn instance(&self, member: &MemberId, subscription: &GroupSubscription) -> Option<&MemberId> {
         self.group.holder(subscription.instance_id.as_ref()?).filter(|holder| *holder != member)
     }
 
-    /// Replaces the member that has left with the same instance id: the new one gets its share, so nobody else's
-    /// partitions change.
+    /// Replaces the earlier static member that has the same instance id. The new member inherits its partitions, so no
+    /// other member's assignment changes.
     fn succeed(&mut self, member: &MemberId, subscription: &GroupSubscription) -> Result<(), MemberError> {
         let before = self.instance(member, subscription).cloned();
-        // In the classic protocol a static member does not say that it leaves, so the later instance wins.
+        // In the classic protocol a static member does not announce that it leaves, so the newer instance wins.
         let is_classic = |subscription: &GroupSubscription| subscription.protocol == MemberProtocol::Classic;
         if let Some(member) = &before
             && !self.group.ownerships.get(member).is_some_and(Ownership::is_away)
@@ -186,7 +191,8 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Removes all members without a new epoch, because a barrier has them.
+    /// Removes all members without starting a new group epoch. Used when the group becomes a classic group, which
+    /// stores its members separately.
     pub(super) fn remove_all(&mut self) {
         for member in self.group.subscriptions.keys().cloned().collect::<Vec<_>>() {
             self.remove(&member);
@@ -200,7 +206,8 @@ impl GroupChange<'_> {
         self.emit(GroupRecord::Subscription { member: member(), value: None });
     }
 
-    /// Checks that all HTTP members have the same assignor, except for those that are replaced.
+    /// Checks that a joining HTTP member asks for the same assignor as the group's existing HTTP members. The members
+    /// in `replaced` are ignored, because this join replaces them.
     fn check_assignor(&self, replaced: [Option<&MemberId>; 2], new: &GroupSubscription) -> Result<(), MemberError> {
         let others = self.group.subscriptions.iter().filter(|(other, _)| !replaced.contains(&Some(*other)));
         let mut others = others.filter(|(_, other)| new.protocol.is_http() && other.protocol.is_http());
@@ -210,7 +217,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Computes the targets of all members. If they change, or `is_forced`, a new epoch begins.
+    /// Computes every member's target assignment. Starts a new group epoch if a target changes, if the previous change
+    /// was only partly written to the log, or if `is_forced` is set.
     pub(crate) fn retarget(&mut self, image: &MetadataImage, is_forced: bool) {
         let targets = targets(self.group, image);
         let changed: Vec<_> =
@@ -229,7 +237,8 @@ impl GroupChange<'_> {
         self.emit(GroupRecord::TargetEpoch { value: Some(epoch), awaited: self.group.awaited.clone() });
     }
 
-    /// Moves a member towards its target. `presented` is `None` if the member has just joined, and uses no partition.
+    /// Moves a member towards its target assignment. `presented` is the assignment version that the member sent; `None`
+    /// if it has just joined and owns no partitions.
     pub(super) fn reconcile(&mut self, member: &MemberId, presented: Option<MemberEpoch>) {
         if let Some(now) = self.group.ownerships.get(member).filter(|now| !now.revoking.is_empty()) {
             let is_confirmed = presented.is_none_or(|at| at.epoch == now.epoch && at.revocation == now.revocation);
@@ -249,7 +258,7 @@ impl GroupChange<'_> {
             if next.epoch != self.group.target_epoch {
                 next.previous_epoch = match presented {
                     None => self.group.target_epoch,
-                    // It can have several requests under way, so all epochs since it has joined are accepted.
+                    // An HTTP member can have several requests in flight, so every epoch since it joined is accepted.
                     Some(_) if self.group.is_http(member) => next.previous_epoch,
                     Some(presented) => presented.epoch,
                 };
@@ -261,7 +270,8 @@ impl GroupChange<'_> {
         self.set_ownership(member, next);
     }
 
-    /// Ends a revocation. Others, and this member again, may get the partitions.
+    /// Records that a member has given up its revoked partitions. They become available to any member, including this
+    /// one.
     pub(super) fn release(&mut self, member: &MemberId) {
         let before = self.group.ownerships.get(member).cloned().unwrap_or_default();
         self.set_ownership(member, Ownership { revoking: Assignment::new(), revocation: 0, ..before });
@@ -280,7 +290,8 @@ impl GroupChange<'_> {
     }
 }
 
-/// The partitions of `assigned` that are in `target`, and the others.
+/// Splits a member's `assigned` partitions into those that it keeps, because they are in `target`, and those that it
+/// must give up.
 fn split(assigned: &Assignment, target: &Assignment) -> (Assignment, Assignment) {
     let mut keep = Assignment::new();
     let mut surplus = Assignment::new();
@@ -291,7 +302,7 @@ fn split(assigned: &Assignment, target: &Assignment) -> (Assignment, Assignment)
     (keep, surplus)
 }
 
-/// The topics that a member reads now.
+/// The existing topics that a subscription names or matches by pattern, except topics that are being restored.
 pub(super) fn subscribed<'i>(
     subscription: &GroupSubscription,
     image: &'i MetadataImage,
@@ -307,7 +318,7 @@ pub(super) fn subscribed<'i>(
         })
     });
     let names = subscription.topics.iter().chain(matching.into_iter().flatten().copied());
-    // Members get a restored topic when it has all its records, and their group has its offsets.
+    // A topic that is being restored is assigned only after its records and the group's offsets are complete.
     names
         .filter_map(|name| image.topic(name.as_str()))
         .filter(|topic| !topic.history.is_restoring)
@@ -316,25 +327,25 @@ pub(super) fn subscribed<'i>(
 }
 
 impl GroupSubscription {
-    /// The topics that exist now.
+    /// The existing topics that match the subscription.
     pub fn topics_in<'i>(&self, image: &'i MetadataImage) -> impl Iterator<Item = &'i Arc<Topic>> + use<'i> {
         let ids: BTreeSet<TopicId> = self.topic_ids(image);
         image.topics.values().filter(move |topic| ids.contains(&topic.id))
     }
 
-    /// The topics that the subscription reads now.
+    /// The existing topics that the subscription names or matches by pattern, except topics that are being restored.
     pub(crate) fn topic_ids(&self, image: &MetadataImage) -> BTreeSet<TopicId> {
         subscribed(self, image, &mut HashMap::new())
     }
 }
 
-/// Compiles a pattern that has to match the whole name of a topic.
+/// Compiles a pattern that must match a whole topic name.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The pattern cannot be compiled.
 pub fn compile(pattern: &str) -> Result<regex::Regex, regex::Error> {
     let build = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(1 << 20).build();
-    // A pattern such as `a)|(b` is valid only within the parentheses.
+    // Check the bare pattern first: `a)|(b` is invalid, but would compile once it is wrapped in parentheses.
     build(pattern)?;
     build(&format!("^(?:{pattern})$"))
 }

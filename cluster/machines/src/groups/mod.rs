@@ -6,20 +6,20 @@
 //! | file | subject |
 //! |---|---|
 //! | [`state`] | the state of a group, changed only by records |
-//! | [`membership`] | joining, leaving, and passing partitions on |
+//! | [`membership`] | joining, leaving, and moving partitions between members |
 //! | [`assignor`] | who gets which partitions |
-//! | [`all_groups`] | all groups of a partition, and the time limits of members |
+//! | [`all_groups`] | all groups of a partition, and the timeouts of members |
 //! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
 //! | [`transactions`] | offsets that are pending until their marker |
-//! | [`kafka`], [`kafka_calls`] | Kafka's clients as members; their calls |
-//! | [`barrier`] | groups in which a classic member assigns |
+//! | [`kafka`], [`kafka_calls`] | group membership for Kafka clients, and their calls |
+//! | [`barrier`] | classic groups, in which a member computes the assignment |
 //! | [`kafka_offsets`] | the offsets of Kafka's clients |
-//! | [`owners`] | the user for whom a group counts, and its limit |
-//! | [`admin`] | looking at groups, and changing offsets from outside |
+//! | [`owners`] | the user that owns a group, and the per-user limit |
+//! | [`admin`] | listing, describing and deleting groups, and setting their offsets |
 //! | [`cursor`] | a member's positions, which the client keeps |
 //! | [`log_record`] | the records in the log |
 //! | [`calls`], [`member_state`], [`offsets_by_topic`] | the calls to a coordinator, from this node or another one |
-//! | [`machine`] | all of this as the state machine of a [coordinator](crate::coordinator) |
+//! | [`machine`] | the state machine trait of a [coordinator](crate::coordinator) |
 
 mod admin;
 mod all_groups;

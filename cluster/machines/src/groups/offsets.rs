@@ -1,7 +1,8 @@
-//! The offsets that a group commits, and where it begins in new partitions.
+//! Commits a group's offsets, and sets its start offsets in new partitions.
 //!
-//! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same
-//! partitions. Only a topic with commits of Kafka's clients can have partitions without an offset.
+//! A group has an offset either in all partitions of a topic or in none, so that reads, lag, resets and exports all
+//! cover the same partitions. The exception is a topic in which Kafka clients have committed: it can have partitions
+//! without an offset.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,12 +17,12 @@ use super::membership::GroupChange;
 use super::state::{AwaitedTopic, CommittedOffset, GroupRecord};
 
 impl GroupCoordinator {
-    /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it
-    /// had no members.
+    /// The topics in which the group's position is already determined: topics in which it has offsets, and topics that
+    /// were created while it had no members, which it reads from the beginning.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
-        // A restored group has had no member. Nothing says which of the restored topics were created after its last
-        // one.
+        // A group restored from a backup has never had a member here, so it is unknown which of the restored topics
+        // were created after its last member left.
         let may_be_later = |topic: &Topic| group.epoch == Some(0) && !topic.history.sources.is_empty();
         let is_missed =
             |topic: &Topic| group.member_count() == 0 && (topic.created_at >= group.epoch_at || may_be_later(topic));
@@ -30,8 +31,8 @@ impl GroupCoordinator {
         group.offsets.values().chain(pending).map(|offset| offset.topic_id).chain(missed).collect()
     }
 
-    /// Adds the offsets that a group lacks in its topics, unless its owner is at its limit. A missing offset also reads
-    /// as 0.
+    /// Stores offset 0 for the partitions of the group's topics that have no offset, unless the group's owner has
+    /// reached its memory limit. Skipping them is harmless, because a missing offset is treated as 0.
     pub(super) fn complete_offsets(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
         if self.memory.has_room(owner, 1, owner.is_some()) {
@@ -43,7 +44,8 @@ impl GroupCoordinator {
 }
 
 impl GroupChange<'_> {
-    /// Brings the offsets in line with the topics that the members read now.
+    /// Updates the offsets to match the topics that the members read: stores missing start offsets for HTTP members,
+    /// and starts the retention time of offsets in topics that nobody reads. Does nothing in an empty group.
     pub(super) fn follow_members(&mut self, image: &MetadataImage, wall: Timestamp) {
         // Without members, it is unknown which topics the group will read.
         if self.group.member_count() == 0 {
@@ -54,8 +56,7 @@ impl GroupChange<'_> {
         self.mark_dropped(&self.group.topics_in_use(image), wall);
     }
 
-    /// Stores the missing offsets of the topics that HTTP members are to read. Kafka's clients decide themselves where
-    /// they begin.
+    /// Stores the missing offsets in the topics assigned to HTTP members. Kafka clients choose their own start offsets.
     pub(super) fn begin_http_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
         let of_http = self.group.targets.iter().filter(|(member, _)| self.group.is_http(member));
         let of_http: HashSet<_> = of_http.flat_map(|(_, target)| target.keys().copied()).collect();
@@ -64,7 +65,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Deletes the offsets of deleted topics, and awaits their names.
+    /// Deletes the offsets of deleted topics. The group remembers their names, so that it reads a recreated topic from
+    /// offset 0.
     pub(super) fn drop_deleted_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
         let is_stale = |name: &TopicName, offset: &CommittedOffset| {
             image.topic(name.as_str()).is_none_or(|topic| topic.id != offset.topic_id)
@@ -85,7 +87,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Gives the group an offset in all partitions of the topics in which it has one.
+    /// For every topic in which the group has an offset, commits offset 0 in the partitions that have none. Skips
+    /// topics in which a Kafka client has committed, and topics that were recreated since the commit.
     pub(super) fn complete_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
         for topic in self.group.topics_with_offsets().iter().filter_map(|name| image.topic(name.as_str())) {
             let is_current = self.group.offsets_in(&topic.name).all(|(_, offset)| offset.topic_id == topic.id);
@@ -95,7 +98,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Stores offset 0 for the partitions of a topic that have no offset, so that the group reads all of their records.
+    /// Stores offset 0 for the partitions of a topic that have no committed or pending offset, so that the group reads
+    /// all of their records.
     fn begin_partitions(&mut self, topic: &Topic, wall: Timestamp) {
         for partition in (0..topic.partition_count()).map(PartitionIndex::new) {
             let start = Position { topic: topic.id, partition, next_offset: Offset::ZERO, leader_epoch: None };
@@ -103,7 +107,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Commits a position, unless its partition has a committed or a pending offset.
+    /// Commits `start` as the group's first offset in a partition. Does nothing if the partition already has an offset,
+    /// either committed or pending in an open transaction.
     pub(super) fn begin_at(&mut self, topic: &TopicName, start: Position, wall: Timestamp) {
         let is_new = self.group.committed(topic, start.topic, start.partition).is_none();
         if is_new && !self.group.is_pending(topic, start.partition) {
@@ -111,7 +116,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Sets `dropped_at` in the topics that are no longer in use, and clears it in those that are in use again.
+    /// Starts the retention time (`dropped_at`) of offsets in topics that no member reads any more, and clears it in
+    /// topics that are read again.
     fn mark_dropped(&mut self, in_use: &HashSet<TopicId>, wall: Timestamp) {
         let mut records = Vec::new();
         for ((topic, partition), offset) in &self.group.offsets {
@@ -127,7 +133,7 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Deletes the offsets of the topics that were dropped at `latest` or earlier. Returns these topics.
+    /// Deletes the offsets of the topics that the group stopped reading at `latest` or earlier. Returns these topics.
     pub(super) fn expire_dropped(&mut self, latest: Timestamp) -> Vec<TopicName> {
         let mut expired = self.group.topics_with_offsets();
         expired.retain(|topic| {
@@ -141,7 +147,7 @@ impl GroupChange<'_> {
         expired
     }
 
-    /// Deletes those offsets of a topic for which `is_meant` holds.
+    /// Deletes the topic's offsets for which `is_meant` returns true.
     pub(super) fn delete_offsets(&mut self, topic: &TopicName, is_meant: impl Fn(&CommittedOffset) -> bool) {
         let meant = self.group.offsets_in(topic).filter(|(_, offset)| is_meant(offset));
         for partition in meant.map(|(partition, _)| partition).collect::<Vec<_>>() {
@@ -159,14 +165,15 @@ impl GroupChange<'_> {
         wall: Timestamp,
     ) {
         let Position { partition, next_offset, leader_epoch, .. } = position;
-        // The transaction decides: after an abort, the records before this position have to be read again.
+        // Leave the offset to the transaction: if it aborts, the records before this position must be read again.
         if self.group.is_pending(topic, partition) {
             return;
         }
 
         let committed = self.group.committed(topic, position.topic, partition).and_then(|at| {
             let resumed = resume_at(topic, partition, at.into());
-            // Kafka's clients can commit beyond the end of the log. No acknowledgement would get ahead of that.
+            // Ignore an offset that a Kafka client committed beyond the log end, because no acknowledgement could get
+            // ahead of it.
             (at.kafka_offset.is_none() || resumed == at.next_offset).then_some(resumed)
         });
         if committed < Some(resume_at(topic, partition, CursorPosition::new(next_offset, leader_epoch))) {
@@ -174,7 +181,6 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Commits a position.
     pub(super) fn commit(&mut self, topic: &TopicName, position: Position, metadata: String, wall: Timestamp) {
         let Position { topic: topic_id, partition, next_offset, leader_epoch } = position;
         let value = CommittedOffset {

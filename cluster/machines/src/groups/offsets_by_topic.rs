@@ -1,5 +1,5 @@
-//! The committed offsets of all groups of one coordinator. Each node asks for them, so they name each topic and group
-//! only once.
+//! A compact listing of the committed offsets of all groups on one coordinator. Every node requests this listing, so it
+//! avoids repeating topic and group names.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! Who owns a group, and whether that owner has room for a call.
+//! Tracks which user owns each group, and enforces the owner's memory limit.
 //!
-//! A group belongs to the user that has created it, until a member of another user joins it while it is empty. So a
-//! group that an administrator has prepared passes to its reader. Rights do not depend on the owner.
+//! A group belongs to the user that created it, until another user's member joins it while it is empty. A group that an
+//! administrator has prepared therefore passes to the user that consumes with it. Permissions do not depend on
+//! ownership.
 
 use tidegate_model::error::Error;
 use tidegate_model::security::principal::Principal;
@@ -10,10 +11,10 @@ use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 use super::all_groups::{CallBatch, GroupCoordinator};
 use super::state::{GROUP_BYTES, Group, GroupRecord, GroupSubscription, offset_bytes};
 
-/// What a call stores in a group.
+/// The data that a call would add to a group.
 #[derive(Debug)]
 pub(super) struct Addition<'c> {
-    /// `None` without accounts.
+    /// The calling user; `None` if the cluster has no accounts.
     pub(super) caller: Option<Principal>,
     pub(super) member: Option<(&'c MemberId, &'c GroupSubscription)>,
     /// Offsets, each with its metadata.
@@ -21,8 +22,8 @@ pub(super) struct Addition<'c> {
 }
 
 impl Addition<'_> {
-    /// The bytes by which the group grows, at most. An offset that is `pending_for` a producer replaces only the
-    /// pending offset of that producer.
+    /// An upper bound on the bytes that this request adds to the group, minus the entries that it replaces. For a
+    /// transactional commit, `pending_for` is the producer id, and only that producer's pending offsets are replaced.
     pub(super) fn growth(&self, group: &Group, pending_for: Option<i64>) -> Growth {
         let mut more = 0;
         if let Some((member, subscription)) = self.member {
@@ -43,7 +44,7 @@ impl Addition<'_> {
     }
 }
 
-/// The size of what a call stores.
+/// How much a call would add to a group's size.
 #[derive(Debug)]
 pub(super) struct Growth {
     pub(super) caller: Option<Principal>,
@@ -52,8 +53,11 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Whether the caller becomes the owner. The owner is stored with the epoch, whose time says when the last member
-    /// has left. Therefore a commit does not take over a group that exists.
+    /// Whether the calling user becomes the group's owner: it does if it creates the group, or joins a group that has
+    /// no owner or no members.
+    ///
+    /// An offset commit never changes an existing group's owner. The owner is stored in the group's epoch record, and
+    /// rewriting that record would lose the time at which the last member left.
     fn takes_over(&self, group: &Group) -> bool {
         let is_free = group.principal.is_none() || group.member_count() == 0;
         self.caller.is_some() && (group.is_deleted() || (self.is_join && is_free))
@@ -61,10 +65,10 @@ impl Growth {
 }
 
 impl GroupCoordinator {
-    /// Runs `store` if the group's owner has room for what it adds.
+    /// Runs `store` if the addition fits within the memory limit of the user that owns the group.
     ///
     /// # Errors
-    /// [`Error::Overloaded`], or that of `store`. The group keeps its owner.
+    /// [`Error::Overloaded`], or the error from `store`. The group's owner is then unchanged.
     pub(super) fn with_room<T>(
         &mut self,
         batch: &mut CallBatch,
@@ -76,7 +80,7 @@ impl GroupCoordinator {
         self.with_growth(batch, id, &growth, store)
     }
 
-    /// As [`GroupCoordinator::with_room`].
+    /// Like [`GroupCoordinator::with_room`], for a caller that has already computed the growth.
     pub(super) fn with_growth<T>(
         &mut self,
         batch: &mut CallBatch,
@@ -93,7 +97,7 @@ impl GroupCoordinator {
         let more = growth.bytes + if group.is_deleted() { GROUP_BYTES } else { 0 };
         if !self.memory.has_room(owner.as_ref(), more, is_shared) {
             let what =
-                if is_shared { "the group owner's share of group_bytes" } else { "members and offsets of groups" };
+                if is_shared { "the group owner's limit on group_bytes" } else { "members and offsets of groups" };
             return Err(Error::Overloaded { what });
         }
 

@@ -1,4 +1,5 @@
-//! The state of one consumer group. It changes only by records, so the log gives the same state again.
+//! The state of one consumer group. Every change is made by applying a record, so replaying the log reproduces the
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -11,48 +12,47 @@ use super::assignor::Assignment;
 use super::barrier::{Barrier, Generation};
 use super::kafka_calls::{CONSUMER, ClassicProtocol, MemberProtocol};
 
-/// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one
-/// more text.
+/// The estimated memory of a group, excluding variable-length strings. The next constants estimate a member, an offset
+/// and the overhead of a string.
 pub(super) const GROUP_BYTES: usize = 1 << 10;
 const MEMBER_BYTES: usize = 3 << 10;
 const OFFSET_BYTES: usize = 200;
 const TEXT_BYTES: usize = 48;
 
-/// What a member has subscribed to, and its time limits.
+/// A member's subscription and timeouts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSubscription {
-    /// The name of the instance. A member that joins with it gets the partitions of the one that has left.
+    /// The id of a static member. A member that joins with this id inherits the partitions of the departed member that
+    /// had it.
     pub instance_id: Option<String>,
-    /// The rack of the client.
     pub rack: Option<String>,
-    /// A name that the client has chosen for its program.
     pub client_id: String,
     /// The address of the client.
     pub client_host: String,
-    /// Topics by name. They need not exist yet.
+    /// The subscribed topics. They need not exist yet.
     pub topics: BTreeSet<TopicName>,
-    /// Topics whose whole name matches this expression.
+    /// A regular expression that subscribes the member to every topic whose whole name matches.
     pub topic_regex: Option<String>,
     /// How long the member may take to give up partitions, in ms.
     pub rebalance_timeout_ms: i32,
-    /// How partitions are distributed. All HTTP members of a group name the same.
+    /// How partitions are distributed. All HTTP members of a group must use the same assignor.
     pub assignor: Assignor,
-    /// How long the member may be silent, in ms.
+    /// How long the member may go without a heartbeat or poll.
     pub session_timeout_ms: i32,
     /// How long the member may process the records of a poll, in ms.
     pub max_poll_interval_ms: i32,
-    /// Identifies the request to join. A repeated request changes nothing.
+    /// Identifies the join request, so that a retry changes nothing.
     pub join_id: Option<String>,
     /// How the member talks to the coordinator.
     #[serde(default, skip_serializing_if = "MemberProtocol::is_http")]
     pub protocol: MemberProtocol,
-    /// The assignors of a classic member. Only its coordinator has them.
+    /// The assignors that a classic member supports. They are available only on the coordinator.
     #[serde(skip)]
     pub classic_protocols: Vec<ClassicProtocol>,
 }
 
 impl GroupSubscription {
-    /// About the memory of its member, in bytes.
+    /// The estimated memory usage of a member with this subscription.
     pub(super) fn bytes(&self) -> usize {
         let texts = self.topics.iter().map(TopicName::as_str).chain(self.topic_regex.as_deref());
         let protocols = self.classic_protocols.iter().map(ClassicProtocol::bytes).sum::<usize>();
@@ -60,40 +60,40 @@ impl GroupSubscription {
     }
 }
 
-/// About the memory of an offset with this metadata, in bytes.
+/// The estimated memory usage of an offset with this metadata.
 pub(super) const fn offset_bytes(metadata: &str) -> usize {
     OFFSET_BYTES + metadata.len()
 }
 
-/// The partitions that a member has, and what it knows of them.
+/// A member's current assignment and epoch.
 ///
-/// A partition that is taken from a member stays in `revoking` until the member has confirmed that it no longer uses
-/// the partition. Only then another member gets it.
+/// A partition that is taken from a member stays in `revoking` until the member confirms that it no longer reads the
+/// partition. Only then can another member receive it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ownership {
-    /// The epoch of the targets that the member has reached. Its requests name this epoch.
+    /// The member epoch: the latest target epoch that the member has reached. The member sends it with each request.
     pub epoch: i32,
-    /// The oldest epoch that the client may still know: answers with newer ones may have been lost.
+    /// The oldest epoch that the client may still be using, because responses with newer epochs may have been lost.
     pub(crate) previous_epoch: i32,
     /// The partitions that the member may read.
     pub assigned: Assignment,
     /// The partitions that the member has to give up.
     pub revoking: Assignment,
-    /// Identifies the revocation that `revoking` belongs to: the epoch of the targets when it began. 0 if there is
-    /// none.
+    /// Identifies the pending request that the member give up the partitions in `revoking`. The value is the group's
+    /// target epoch when the request was made, or 0 if there is none.
     pub revocation: i32,
-    /// Whether the member is known to process no records of a poll. A new coordinator then waits only for its session
-    /// timeout.
+    /// Whether the member is known not to be processing records. After a failover, the new coordinator then removes a
+    /// silent member after its session timeout, instead of allowing it `max_poll_interval_ms`.
     pub(crate) is_idle: bool,
-    /// The epoch in which it has got each of its partitions. Only Kafka's clients have this.
+    /// The epoch in which each partition was assigned to the member. Tracked only for Kafka clients.
     pub(crate) assigned_in: BTreeMap<(TopicId, PartitionIndex), i32>,
 }
 
-/// Kafka's epoch of a member that will come back.
+/// The epoch that Kafka uses for a static member that has left temporarily.
 const AWAY: i32 = -2;
 
 impl Ownership {
-    /// The member has left and uses no partition, but its share is kept for it.
+    /// The state of a member that has left temporarily. It owns no partitions, but its target assignment is reserved.
     pub(super) fn away() -> Self {
         Self { epoch: AWAY, ..Self::default() }
     }
@@ -102,18 +102,20 @@ impl Ownership {
         self.epoch == AWAY
     }
 
-    /// Whether a request with this epoch comes from the client that has the partitions.
+    /// Whether a request's member epoch is between `previous_epoch` and the current member epoch, inclusive. Older
+    /// epochs in that range are valid because the client may have missed a response.
     pub(super) fn accepts(&self, epoch: i32) -> bool {
         (self.previous_epoch..=self.epoch).contains(&epoch)
     }
 
-    /// Brings `assigned_in` in line with the partitions.
+    /// Updates `assigned_in`, the epoch in which each partition was assigned, after the member's partitions have
+    /// changed.
     pub(super) fn note_epochs(&mut self) {
         let since = |partition| (partition, self.assigned_in.get(&partition).copied().unwrap_or(self.epoch));
         self.assigned_in = self.partitions().map(since).collect();
     }
 
-    /// The partitions that no other member may have.
+    /// The member's assigned partitions and those being revoked from it. No other member may have them.
     pub(super) fn partitions(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> + '_ {
         partitions(&self.assigned).chain(partitions(&self.revoking))
     }
@@ -126,16 +128,17 @@ pub struct CommittedOffset {
     pub next_offset: Offset,
     /// The leader epoch of the last record that was read, if the client has named it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// A text of the client.
+    /// Free-form text that the client stores with the offset.
     pub metadata: String,
     /// When the offset was committed.
     pub committed_at: Timestamp,
     /// The id of the topic. A topic that was created again under the same name has no offsets.
     pub topic_id: TopicId,
-    /// When the group was found to have members of which none reads the topic. The offset expires from then on.
+    /// When the coordinator noticed that the group has members but none of them reads the topic. The offset's retention
+    /// time counts from this moment.
     #[serde(skip)]
     pub(crate) dropped_at: Option<Timestamp>,
-    /// The number that one of Kafka's clients has committed. `next_offset` is the nearest valid offset.
+    /// The exact value that a Kafka client committed. `next_offset` is the nearest valid offset.
     #[serde(skip)]
     pub(crate) kafka_offset: Option<i64>,
 }
@@ -160,9 +163,11 @@ pub(super) struct PendingOffset {
 /// Topics that a group will read from their start when they are created.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AwaitedTopic {
-    /// A deleted topic in which the group had offsets, or a missing topic of a member that has left.
+    /// A topic name that does not exist now: either the group had offsets in the topic when it was deleted, or a member
+    /// that has since left subscribed to it.
     Name(TopicName),
-    /// The `topic_regex` of a member that has left.
+    /// The `topic_regex` of a member that has left. The group reads matching topics that are created later from offset
+    /// 0.
     Pattern(String),
 }
 
@@ -175,7 +180,7 @@ impl AwaitedTopic {
     }
 }
 
-/// The topics that a group awaits, and since when.
+/// The topics whose creation a group is waiting for, each with the time at which the wait started.
 pub(crate) type AwaitedTopics = BTreeMap<AwaitedTopic, Timestamp>;
 
 /// A change of one entry of a group's state. `None` deletes the entry.
@@ -187,50 +192,49 @@ pub enum GroupRecord {
     Epoch { value: Option<i32>, owner: Option<Principal> },
     /// What a member has subscribed to.
     Subscription { member: MemberId, value: Option<GroupSubscription> },
-    /// The epoch for which the targets were computed, and the topics that the group awaits.
+    /// The epoch of the target assignments, and the topics whose creation the group is waiting for.
     TargetEpoch { value: Option<i32>, awaited: AwaitedTopics },
-    /// The partitions that a member is to get.
+    /// A member's target assignment.
     Target { member: MemberId, value: Option<Assignment> },
-    /// The partitions that a member has.
+    /// A member's current assignment.
     Ownership { member: MemberId, value: Option<Ownership> },
-    /// All members of a group that has only classic ones.
+    /// The state of a classic group, including all its members.
     Barrier(Option<Box<Generation>>),
 }
 
 /// The state of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// Rises with each change of members, subscriptions and topics.
+    /// The group epoch, incremented whenever the members, subscriptions or topics change.
     pub(super) epoch: Option<i32>,
-    /// The epoch for which `targets` were computed.
+    /// The group epoch for which `targets` were computed.
     pub(super) target_epoch: i32,
-    /// The members, if the coordinator assigns.
+    /// Each member's subscription. Classic groups store their members separately.
     pub(super) subscriptions: BTreeMap<MemberId, GroupSubscription>,
-    /// The partitions that each member is to get.
+    /// Each member's target assignment.
     pub(super) targets: BTreeMap<MemberId, Assignment>,
-    /// The partitions that each member has.
+    /// Each member's current assignment.
     pub(super) ownerships: BTreeMap<MemberId, Ownership>,
-    /// The members, if one of them assigns. A rebalance changes them without records.
+    /// The members of a classic group. A rebalance changes this state without writing records.
     pub(super) barrier: Option<Box<Barrier>>,
-    /// What the log has of `barrier`.
+    /// The classic group's state as it was last written to the log.
     pub(super) generation: Option<Box<Generation>>,
-    /// The committed offsets.
     pub(super) offsets: BTreeMap<(TopicName, PartitionIndex), CommittedOffset>,
-    /// The offsets of open transactions that no later record has replaced, in the order of the log. No list is empty.
+    /// For each partition, the offsets that open transactions have written but not committed, in log order. A later
+    /// commit for the partition replaces them. No list is empty.
     pub(super) pending: BTreeMap<(TopicName, PartitionIndex), Vec<PendingOffset>>,
-    /// The topics that it awaits.
     pub(super) awaited: AwaitedTopics,
-    /// The time of the last record.
+    /// When the group's last log record was written.
     pub(super) changed_at: Timestamp,
     /// The time of the last change of `epoch`. If the group has no members, the last one left then.
     pub(super) epoch_at: Timestamp,
     /// The user that owns the group.
     pub(super) principal: Option<Principal>,
-    /// The bytes of its members, offsets and awaited topics.
+    /// The estimated memory of the members, offsets and topics whose creation the group is waiting for.
     entry_bytes: usize,
     /// The number of partitions in `targets`.
     targeted: usize,
-    /// The member of each partition in `ownerships`.
+    /// The reverse index of `ownerships`: the member that owns each partition.
     owners: HashMap<(TopicId, PartitionIndex), MemberId>,
 }
 
@@ -245,7 +249,7 @@ pub(super) fn partitions(assignment: &Assignment) -> impl Iterator<Item = (Topic
 }
 
 impl Group {
-    /// Changes one entry.
+    /// Applies one log record to the group's state.
     pub(crate) fn apply(&mut self, record: &GroupRecord) {
         match record {
             GroupRecord::Offset { topic, partition, value } => {
@@ -324,7 +328,8 @@ impl Group {
         self.put_pending(key, all);
     }
 
-    /// Applies a marker. Returns whether members or new topics may have waited for it.
+    /// Commits or discards a transaction's pending offsets. Returns whether they may have been blocking other work:
+    /// assigning a partition, or storing the start offsets of a new topic.
     pub(super) fn apply_marker(&mut self, producer_id: i64, outcome: Outcome) -> bool {
         let own = self.pending.iter().filter_map(|(key, all)| {
             let place = all.iter().position(|pending| pending.producer_id == producer_id)?;
@@ -349,25 +354,26 @@ impl Group {
         was_awaited
     }
 
-    /// The pending offsets of a partition.
+    /// The offsets that open transactions have written for a partition.
     pub(super) fn pending_at(&self, topic: &TopicName, partition: PartitionIndex) -> &[PendingOffset] {
         self.pending.get(&(topic.clone(), partition)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a partition has a pending offset. Only a client's own commit may then write its offset: any record would
-    /// replace the pending one.
+    /// Whether an open transaction has written an offset for the partition. If so, only an explicit commit by a client
+    /// may write the partition's offset, because any new record would replace the pending one.
     pub(super) fn is_pending(&self, topic: &TopicName, partition: PartitionIndex) -> bool {
         !self.pending_at(topic, partition).is_empty()
     }
 
-    /// Whether any partition of a topic has a pending offset.
+    /// Whether an open transaction has written an offset for any partition of the topic.
     pub(super) fn has_pending_in(&self, topic: &TopicName) -> bool {
         let mut from_topic = self.pending.range((topic.clone(), PartitionIndex::new(0))..);
         from_topic.next().is_some_and(|((name, _), _)| name == topic)
     }
 
-    /// The partitions of `target` that a member can get now. With a pending offset it would not know where to begin.
-    /// Kafka's clients wait for the marker when they ask for the offset.
+    /// The partitions of `target` that can be given to the member now, because no member owns them. An HTTP member does
+    /// not get a partition with an offset pending in an open transaction, because it would not know where to start.
+    /// Kafka clients instead wait for the transaction marker when they fetch the offset.
     pub(super) fn free(&self, member: &MemberId, target: &Assignment) -> HashSet<(TopicId, PartitionIndex)> {
         let mut free: HashSet<_> = partitions(target).filter(|at| !self.owners.contains_key(at)).collect();
         if !free.is_empty() && self.is_http(member) {
@@ -388,9 +394,10 @@ impl Group {
         }
     }
 
-    /// About its memory, in bytes.
+    /// The group's estimated memory usage.
     pub(super) fn bytes(&self) -> usize {
-        // An offset stands for the assignment of its partition too. Kafka's clients have partitions without one.
+        // The estimate for an offset also covers its partition's assignment, but Kafka clients can own partitions that
+        // have no offset.
         let uncommitted = OFFSET_BYTES * self.targeted.saturating_sub(self.offsets.len());
         let barrier = self.barrier.as_deref().map_or(0, Barrier::bytes);
         if self.is_deleted() { 0 } else { GROUP_BYTES + self.entry_bytes + uncommitted + barrier }
@@ -405,12 +412,12 @@ impl Group {
         self.subscriptions.get(member).is_some_and(|subscription| subscription.protocol.is_http())
     }
 
-    /// Whether Kafka would call the group classic: it has a barrier, or has never had a member.
+    /// Whether Kafka would call the group classic: it uses client-side assignment, or has never had a member.
     pub(super) fn is_classic(&self) -> bool {
         self.barrier.is_some() || self.epoch.unwrap_or(0) == 0
     }
 
-    /// Whether it has members that are no consumers.
+    /// Whether the group's members are not consumers (Kafka Connect workers, for example).
     pub(super) fn is_opaque(&self) -> bool {
         self.barrier.as_ref().is_some_and(|barrier| !barrier.members.is_empty() && barrier.protocol_type != CONSUMER)
     }
@@ -421,7 +428,7 @@ impl Group {
         holder.map(|(member, _)| member).or_else(|| self.barrier.as_ref()?.holder(instance_id))
     }
 
-    /// Whether nothing is left of the group.
+    /// Whether the group has no group epoch, subscriptions, committed offsets or pending offsets left.
     pub(crate) fn is_deleted(&self) -> bool {
         self.epoch.is_none() && self.subscriptions.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
@@ -431,7 +438,7 @@ impl Group {
         self.owners.get(&(topic, partition))
     }
 
-    /// Whether the member is active, and has joined with this very request.
+    /// Whether the member is active and joined with this same request, which is therefore a retry.
     pub(super) fn has_joined(&self, member: &MemberId, subscription: &GroupSubscription) -> bool {
         let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_away());
         is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)
@@ -449,7 +456,7 @@ impl Group {
         surplus.next().is_some() || !self.free(member, target).is_empty()
     }
 
-    /// The topics that members read, are to read, or have yet to give up.
+    /// The topics that members are reading, are about to receive, or have yet to give up.
     pub(super) fn topics_in_use(&self, image: &MetadataImage) -> HashSet<TopicId> {
         if let Some(barrier) = &self.barrier {
             return barrier.topics(image).unwrap_or_else(|| self.offsets.values().map(|it| it.topic_id).collect());
@@ -466,8 +473,8 @@ impl Group {
         topics.into_iter().cloned().collect()
     }
 
-    /// Whether one of Kafka's clients has committed in a topic. Such a client decides itself where it begins in a
-    /// partition without an offset.
+    /// Whether a Kafka client has committed an offset in the topic. Kafka clients choose their own start offset in
+    /// partitions that have none.
     pub(super) fn has_kafka_offsets(&self, topic: &TopicName) -> bool {
         self.offsets_in(topic).any(|(_, offset)| offset.kafka_offset.is_some())
     }
@@ -478,7 +485,7 @@ impl Group {
         from_topic.take_while(move |((name, _), _)| name == topic).map(|((_, partition), offset)| (*partition, offset))
     }
 
-    /// The offset that the group has committed for a partition of this very topic.
+    /// The group's committed offset for a partition, ignoring offsets of an earlier topic with the same name.
     pub(super) fn committed(
         &self,
         topic: &TopicName,

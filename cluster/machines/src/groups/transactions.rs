@@ -1,7 +1,9 @@
-//! Offsets in transactions. They are checked when they become pending, and their marker commits or drops them.
+//! Transactional offset commits. An offset is validated when a transaction writes it, and is *pending* until the
+//! transaction marker commits or discards it.
 //!
-//! A pending offset locks its partition: no member gets the partition, and no acknowledgement, condition or deletion
-//! passes. So the check still holds at the commit.
+//! A pending offset locks its partition: the partition is not handed to an HTTP member, and acknowledgements,
+//! conditional commits and deletions cannot change its offset. The validation therefore still holds when the
+//! transaction commits.
 
 use std::sync::Arc;
 
@@ -19,21 +21,23 @@ use super::membership::MemberEpoch;
 use super::owners::Addition;
 use super::state::{CommittedOffset, Group, GroupRecord};
 
-/// The offsets of one group in one step of a transaction.
+/// The offsets that one request of a transaction commits for a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct TransactionalOffsets {
-    /// `None` for a group without members.
+    /// The committing member and its epoch; `None` for a group without members.
     pub member: Option<(MemberId, MemberEpoch)>,
-    /// Whether the group may also be before the expected offsets.
+    /// Whether a conditional commit also succeeds if the committed offset is below the expected offset, instead of
+    /// equal to it.
     pub is_cumulative: bool,
     pub commits: Vec<(TopicId, OffsetCommit)>,
-    /// The logs of a member's partitions.
+    /// The offsets and leader epochs of the member's partitions, used to detect log truncation.
     pub logs: LogStates,
     pub caller: Option<Principal>,
 }
 
 impl TransactionalOffsets {
-    /// Checks the condition of one partition. The transaction's own pending offset counts as committed.
+    /// Checks that a partition's committed offset is the one that `commit` expects. The transaction's own pending
+    /// offset counts as committed.
     fn check(&self, group: &Group, producer_id: i64, topic_id: TopicId, commit: &OffsetCommit) -> Result<(), Error> {
         let TopicPartition { topic, partition } = &commit.partition;
         let current = match group.pending_at(topic, *partition) {
@@ -53,7 +57,8 @@ impl TransactionalOffsets {
 }
 
 impl GroupCoordinator {
-    /// Makes all offsets pending, or none. A copy of an earlier step changes nothing.
+    /// Writes a transaction's offsets, either all or none. They stay pending until the transaction ends. A retry
+    /// changes nothing.
     ///
     /// # Errors
     /// [`Error::Commit`], [`Error::Transaction`], [`Error::Overloaded`].
@@ -89,7 +94,7 @@ impl GroupCoordinator {
         self.make_pending(batch, id, (producer, number), &addition, records)
     }
 
-    /// Writes checked offsets in the step of a transaction with this number, if their owner has room.
+    /// Writes a transaction's already validated offsets, if they fit within the memory limit of the group's owner.
     pub(super) fn make_pending(
         &mut self,
         batch: &mut CallBatch,
@@ -118,7 +123,8 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Writes a marker if its transaction is open, and does what has waited for it. Returns whether it was open.
+    /// If the marker's transaction is open, writes the marker and resumes the work that its pending offsets blocked.
+    /// Returns whether the transaction was open.
     pub(super) fn end_transaction(&mut self, batch: &mut CallBatch, marker: Marker) -> bool {
         let Some(open) = self.producers.end(marker) else { return false };
         batch.records.push(LogEntry::Marker { marker, timestamp: open.written_at });
@@ -135,14 +141,14 @@ impl GroupCoordinator {
             let is_unused =
                 |group: &Group| group.epoch == Some(0) && group.offsets.is_empty() && group.awaited.is_empty();
             if self.groups.get(id).is_some_and(is_unused) {
-                // The transaction has created the group. It stays if another one has pending offsets there.
+                // Delete the group that this transaction created, unless another transaction has pending offsets in it.
                 let _ = self.delete_group(batch, id);
             }
         }
         true
     }
 
-    /// Applies a marker of the log.
+    /// Applies a transaction marker during the replay.
     pub(super) fn replay_marker(&mut self, producer_id: i64, outcome: Outcome) {
         for id in self.producers.open.remove(&producer_id).into_iter().flat_map(|open| open.groups) {
             self.groups.entry(id).or_default().apply_marker(producer_id, outcome);

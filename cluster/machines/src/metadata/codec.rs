@@ -1,12 +1,12 @@
-//! The encoding of stored values: a version byte and JSON. Unknown fields are ignored, because a newer node may have
+//! Encodes stored metadata as a version byte and JSON. Unknown fields are ignored, because a newer node may have
 //! written them.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_model::metadata::version::Versions;
 
-/// The version of all values but the cluster's own record, which has the cluster version. An older program therefore
-/// refuses the metadata of a cluster whose upgrade was finalized.
+/// The format version of stored metadata values. Only the record that describes the cluster carries the cluster version
+/// instead, so that an older release rejects the metadata once an upgrade has been finalized.
 const FIRST_VERSION: u8 = 1;
 /// The highest version that this program reads.
 const VERSION: u8 = Versions::SUPPORTED.max;
@@ -14,23 +14,19 @@ const VERSION: u8 = Versions::SUPPORTED.max;
 /// Why a stored value cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// The value has no bytes.
     #[error("{0} is empty")]
     Empty(&'static str),
-    /// A version of this program that is newer has written the value.
+    /// A newer release wrote the value.
     #[error("{what} is of version {version}; this program reads versions up to {VERSION}")]
     Version {
-        /// The name of the value.
+        /// The kind of value that was being read, such as "a metadata snapshot".
         what: &'static str,
-        /// The version of the value.
         version: u8,
     },
-    /// The value is malformed.
     #[error("{what} cannot be read: {reason}")]
     Malformed {
-        /// The name of the value.
+        /// The kind of value that was being read, such as "a metadata snapshot".
         what: &'static str,
-        /// The cause.
         reason: String,
     },
 }
@@ -39,7 +35,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     encode_as(FIRST_VERSION, value)
 }
 
-/// Encodes a value that programs without `version` must not read.
+/// Encodes a value so that releases that do not support `version` reject it.
 pub(super) fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     let mut bytes = vec![version];
     match serde_json::to_writer(&mut bytes, value) {

@@ -1,8 +1,9 @@
-//! The rules that give a partition its in-sync replicas and its leader. They follow KIP-966.
+//! The rules that determine a partition's in-sync replicas (ISR) and its leader. They follow KIP-966.
 //!
-//! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the
-//! election is unclean. An eligible replica that has restarted is elected only by
-//! [evidence](tidegate_model::metadata::election).
+//! A replica that leaves the ISR stays *eligible* until the high watermark can advance without it. In-sync and eligible
+//! replicas have received all acknowledged records, and only an unclean election can choose any other replica. Before
+//! it elects an eligible replica that has restarted, the controller
+//! [compares the replicas' logs](tidegate_model::metadata::election).
 //!
 //! | election | when | leader |
 //! |---|---|---|
@@ -24,20 +25,18 @@ use tidegate_types::{LeaderEpoch, NodeId, TopicConfig, TopicPartition};
 /// A decision of the controller, for metrics and the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// A node that did not answer was fenced.
+    /// An unresponsive node was fenced.
     Fenced,
     /// A partition has a new leader.
     Elected {
-        /// The partition.
         partition: TopicPartition,
         /// The new leader.
         leader: NodeId,
-        /// The cause.
         kind: ElectionKind,
     },
-    /// This number of replicas has left the in-sync replicas of a partition.
+    /// This many replicas left a partition's ISR.
     InSyncShrunk(usize),
-    /// This number of replicas has joined the in-sync replicas of a partition.
+    /// This many replicas joined a partition's ISR.
     InSyncExpanded(usize),
 }
 
@@ -46,18 +45,18 @@ pub enum Effect {
 pub enum ElectionKind {
     /// The leader was fenced, or there was none.
     Offline,
-    /// The leader is no replica any more.
+    /// A reassignment removed the leader from the replicas.
     Reassignment,
-    /// The first replica was asked for.
+    /// An election of the preferred leader was requested.
     Preferred,
-    /// The leader stops or is drained.
+    /// The leader is shutting down, or an operator is moving leadership off its node (draining).
     Shutdown,
     /// No replica with all acknowledged records is online.
     Unclean,
 }
 
 impl ElectionKind {
-    /// The name in metrics.
+    /// The election kind's label in metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Offline => "offline",
@@ -69,7 +68,7 @@ impl ElectionKind {
     }
 }
 
-/// What the rules depend on besides the partition.
+/// The inputs of an election besides the partition's own state.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules<'a> {
     pub(super) nodes: &'a BTreeMap<NodeId, Node>,
@@ -77,7 +76,7 @@ pub(super) struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// The state of a new partition. It is empty, so all replicas have all its records.
+    /// The initial state of a new partition. No replica can lack records yet, because the partition is empty.
     pub(super) fn new_partition(&self, replicas: &[NodeId]) -> PartitionState {
         let mut partition = PartitionState {
             replicas: replicas.to_vec(),
@@ -95,7 +94,8 @@ impl Rules<'_> {
         PartitionState { leader_epoch: LeaderEpoch::ZERO, ..partition }
     }
 
-    /// Makes a partition follow the rules. Returns the cause if it has a new leader.
+    /// Updates a partition's ISR and leader according to the rules. Returns the kind of election if a new leader was
+    /// elected.
     pub(super) fn settle(
         &self,
         partition: &mut PartitionState,
@@ -120,8 +120,9 @@ impl Rules<'_> {
         elected.map(|(_, kind)| kind)
     }
 
-    /// Takes the word of the leader that its in-sync replicas have `log_end`. If they are enough, the high watermark moves
-    /// without the others.
+    /// Records the leader's confirmation that all in-sync replicas have reached `log_end`. If the ISR has the minimum
+    /// size, the high watermark may now advance without the other replicas, so they are no longer eligible to become
+    /// leader.
     pub(super) fn confirm(&self, partition: &mut PartitionState, log_end: LogEnd) {
         if partition.in_sync.len() >= partition.in_sync_min(self.config) {
             partition.eligible.clear();
@@ -130,7 +131,8 @@ impl Rules<'_> {
         }
     }
 
-    /// Removes the evidence that no longer applies.
+    /// Drops outdated information about the replicas' logs (possible data loss, reported log ends), and recomputes the
+    /// election flags.
     fn prune_election_state(&self, partition: &mut PartitionState) {
         let lacking = partition.in_sync_min(self.config).saturating_sub(partition.in_sync.len());
         let PartitionState { election, eligible, replicas, leader, .. } = partition;
@@ -143,7 +145,7 @@ impl Rules<'_> {
         election.is_unconfirmed = replicas.len() > 1 && (election.is_unconfirmed || !eligible.is_empty());
     }
 
-    /// The new leader, if there is to be one.
+    /// Chooses a new leader. Returns `None` if the current leader stays or no replica can be elected.
     fn choose(
         &self,
         partition: &PartitionState,
@@ -167,7 +169,8 @@ impl Rules<'_> {
             .then_some((best, ElectionKind::Preferred))
     }
 
-    /// The new leader of a partition without in-sync replicas. `kind` is the cause if that replica has all records.
+    /// Chooses the leader of a partition whose ISR is empty. The election has the given `kind` if the chosen replica
+    /// has all acknowledged records, and is unclean otherwise.
     fn choose_eligible(&self, partition: &PartitionState, kind: ElectionKind) -> Option<(NodeId, ElectionKind)> {
         let loss_risks = &partition.election.loss_risks;
         let trusted: Vec<_> =
@@ -185,7 +188,7 @@ impl Rules<'_> {
             return Some((last, ElectionKind::Unclean));
         }
 
-        // The only replica has nothing to be compared with.
+        // With a single replica, there is no other log to compare with.
         if let [only] = partition.replicas[..] {
             match loss_risks.get(&only).filter(|_| self.is_online(only))? {
                 LossRisk::Restarted => return Some((only, kind)),
@@ -202,7 +205,8 @@ impl Rules<'_> {
         Some((node, kind))
     }
 
-    /// The leader that an operator or the topic's config asks for, although it may lack records.
+    /// Chooses a leader that may lack acknowledged records, if an operator or the topic's config allows an unclean
+    /// election.
     fn choose_unclean(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<NodeId> {
         let reports = &partition.election.reports;
         let have_reported = partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
@@ -232,7 +236,7 @@ impl Rules<'_> {
     }
 }
 
-/// Makes a replica the leader, in a new epoch.
+/// Makes a replica the leader, in a new leader epoch.
 pub(super) fn elect(partition: &mut PartitionState, leader: NodeId, kind: ElectionKind) {
     join_in_sync(partition, leader);
     partition.leader = Some(leader);
@@ -246,7 +250,7 @@ pub(super) fn elect(partition: &mut PartitionState, leader: NodeId, kind: Electi
     }
 }
 
-/// Notes that a replica may lack acknowledged records. It leaves the in-sync replicas.
+/// Records that a replica may lack acknowledged records, and removes it from the ISR.
 pub(super) fn mark_at_risk(partition: &mut PartitionState, node: NodeId, risk: LossRisk) {
     leave_in_sync(partition, |replica| replica == node);
     partition.election.note_risk(node, risk);
@@ -260,14 +264,14 @@ fn finish_move(partition: &mut PartitionState) {
     }
 }
 
-/// Replaces the replicas of a partition. Nodes that are no replicas any more are neither in sync nor eligible.
+/// Replaces a partition's replicas. Removed nodes also leave the ISR and the eligible replicas.
 pub(super) fn set_replicas(partition: &mut PartitionState, replicas: Vec<NodeId>) {
     partition.in_sync = replicas.iter().copied().filter(|node| partition.in_sync.contains(node)).collect();
     partition.eligible.retain(|node| replicas.contains(node));
     partition.replicas = replicas;
 }
 
-/// Adds a replica to the in-sync replicas, which are in the order of the replicas.
+/// Adds a replica to the ISR, which is kept in the same order as the replica list.
 pub(super) fn join_in_sync(partition: &mut PartitionState, node: NodeId) {
     partition.in_sync = partition
         .replicas
@@ -278,7 +282,8 @@ pub(super) fn join_in_sync(partition: &mut PartitionState, node: NodeId) {
     partition.eligible.retain(|eligible| *eligible != node);
 }
 
-/// Takes replicas out of the in-sync replicas. They stay eligible until the high watermark may move without them.
+/// Removes replicas from the ISR. They stay eligible to become leader until the high watermark can advance without
+/// them.
 pub(super) fn leave_in_sync(partition: &mut PartitionState, is_leaving: impl Fn(NodeId) -> bool) {
     partition.eligible.extend(partition.in_sync.extract_if(.., |node| is_leaving(*node)));
 }

@@ -3,7 +3,8 @@
 //! A replica stays where it is unless one of these rules needs it elsewhere. An earlier rule wins.
 //! 1. All replicas are on the given nodes.
 //! 2. The replicas of a partition are in as many racks as possible. A node without a rack is a rack of its own.
-//! 3. The replicas of each topic are spread evenly over the nodes. Otherwise a new node could get only idle topics.
+//! 3. The replicas of each topic are spread evenly over the nodes. Without this rule, a new node could get only idle
+//!    topics.
 //! 4. All replicas are spread evenly over the nodes.
 //!
 //! The preferred leaders are spread last, which copies no data. Unlike [`placement`](super::placement), a plan counts
@@ -13,17 +14,18 @@ use std::collections::BTreeMap;
 
 use tidegate_types::NodeId;
 
-/// The most passes over all replicas. The plan is valid after each pass; a later one only spreads it more evenly.
+/// The maximum number of balancing passes over all replicas. The plan is valid after each pass, and later passes only
+/// make it more even.
 const PASSES_MAX: usize = 16;
 
-/// The nodes that are to have the replicas, each with its rack.
+/// The nodes over which the replicas are to be spread, each with its rack.
 pub type Racks = BTreeMap<NodeId, Option<String>>;
 
 /// The replicas of each partition of one topic, the preferred leader first.
 pub(crate) type TopicReplicas = Vec<Vec<NodeId>>;
 
-/// Returns the new replicas. A partition keeps its number of replicas, or gets `replicas_min` if that is more. Returns
-/// `None` if there are too few nodes.
+/// Plans a balanced replica assignment for the given partitions. A partition keeps its number of replicas, or gets
+/// `replicas_min` if that is more. Returns `None` if there are too few nodes.
 pub fn plan(current: &[TopicReplicas], racks: &Racks, replicas_min: usize) -> Option<Vec<TopicReplicas>> {
     let mut planned = current.to_vec();
     planned.iter_mut().flatten().for_each(|replicas| replicas.retain(|node| racks.contains_key(node)));
@@ -55,10 +57,10 @@ fn until_settled(topics: &mut [TopicReplicas], mut improve: impl FnMut(&mut Topi
     }
 }
 
-/// The replicas, or the leaders, on one node. The fields are compared in their order.
+/// The number of replicas, or of leaders, on one node. The fields are compared in declaration order.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Count {
-    /// Those of the topic that is being planned.
+    /// The count for the topic that is being planned.
     of_topic: usize,
     of_all: usize,
 }
@@ -94,10 +96,11 @@ impl Load {
     }
 }
 
-/// The cost of one more replica on a node. The fields are compared in their order.
+/// Ranks a node as the location of one more replica; the lowest cost wins. The fields are compared in declaration
+/// order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Cost {
-    /// The replicas of the same partition in the node's rack.
+    /// The number of the partition's other replicas that are already in this node's rack.
     in_rack: usize,
     on_node: Count,
 }
@@ -108,7 +111,7 @@ struct Nodes<'r> {
 }
 
 impl Nodes<'_> {
-    /// `others` are the other replicas of the partition.
+    /// Rates `node` as the location of a replica; lower is better. `others` are the partition's other replicas.
     fn cost(&self, node: NodeId, others: &[NodeId]) -> Cost {
         let rack = &self.racks[&node];
         let in_rack = others.iter().filter(|other| rack.is_some() && self.racks[*other] == *rack).count();
@@ -120,7 +123,8 @@ impl Nodes<'_> {
         free.min_by_key(|node| self.cost(*node, others))
     }
 
-    /// Moves each replica that costs less on another node, followers before leaders. Returns whether any has moved.
+    /// Moves each replica for which another node gives a better balance, followers before leaders. Returns whether any
+    /// has moved.
     fn spread_replicas(&mut self, topic: &mut TopicReplicas) -> bool {
         self.load.begin_topic(topic.iter().flatten());
         let mut has_moved = false;
@@ -140,7 +144,8 @@ impl Nodes<'_> {
     }
 }
 
-/// Puts the replica first whose node leads the fewest other partitions. Returns whether any leader has changed.
+/// In each partition, makes the replica whose node leads the fewest other partitions the preferred leader. Returns
+/// whether any leader changed.
 fn spread_leaders(topic: &mut TopicReplicas, leaders: &mut Load) -> bool {
     leaders.begin_topic(topic.iter().filter_map(|replicas| replicas.first()));
     let mut has_changed = false;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use tidegate_model::metadata::image::{MetadataImage, Node};
 use tidegate_types::{NodeId, TopicId};
 
-/// How often a broker is the preferred leader, and how often a replica.
+/// The number of partitions for which a broker is the preferred leader, and the number for which it is a replica.
 #[derive(Debug, Clone, Copy, Default)]
 struct Load {
     leaders: usize,
@@ -24,7 +24,7 @@ struct Broker<'a> {
     node: &'a Node,
     of_topic: Load,
     of_cluster: Load,
-    /// How often the broker is the second replica of a partition of the cluster, by the first.
+    /// For each preferred leader, how many of its partitions in the cluster have this broker as their second replica.
     seconds: BTreeMap<NodeId, usize>,
 }
 
@@ -36,7 +36,7 @@ pub struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
-    /// Begins with the replicas of the cluster. `topic` is `None` for a new topic.
+    /// Starts from the cluster's existing replicas. `topic` is `None` for a new topic.
     pub fn new(image: &'a MetadataImage, topic: Option<TopicId>) -> Self {
         let broker =
             |node| Broker { node, of_topic: Load::default(), of_cluster: Load::default(), seconds: BTreeMap::new() };
@@ -51,7 +51,7 @@ impl<'a> Placement<'a> {
         placement
     }
 
-    /// Sets the most partitions that each node can open. Other nodes have no limit.
+    /// Sets the maximum number of partitions for each node. Nodes that are not in `limits` are unlimited.
     #[must_use]
     pub fn within(self, limits: BTreeMap<NodeId, usize>) -> Self {
         Self { limits, ..self }
@@ -63,7 +63,7 @@ impl<'a> Placement<'a> {
         (0..count).map(|_| self.extend(Vec::new(), replication_factor)).collect()
     }
 
-    /// Adds replicas to those of a partition until it has `replication_factor`, or one on each broker.
+    /// Adds replicas to a partition until it has `replication_factor` of them, or one on every broker.
     pub fn extend(&mut self, mut replicas: Vec<NodeId>, replication_factor: u16) -> Vec<NodeId> {
         while replicas.len() < usize::from(replication_factor) {
             let Some(next) = self.best(&replicas) else { break };
@@ -81,7 +81,7 @@ impl<'a> Placement<'a> {
             let in_rack = racks.iter().filter(|rack| Some(**rack) == broker.node.rack.as_ref()).count();
             let load = match replicas {
                 [] => [topic.leaders, cluster.leaders, topic.replicas, cluster.replicas],
-                // Leaders are left out: they are spread evenly by themselves, and are not all placed yet.
+                // Count followers only: leaders are balanced separately, and not all of them have been placed yet.
                 [leader, others @ ..] => {
                     let seconds = broker.seconds.get(leader).copied().filter(|_| others.is_empty()).unwrap_or(0);
                     [topic.replicas - topic.leaders, seconds, topic.leaders, cluster.replicas]
@@ -94,7 +94,7 @@ impl<'a> Placement<'a> {
         others.min_by_key(cost).map(|broker| broker.node.node_id)
     }
 
-    /// Counts the replica at `place` of a partition.
+    /// Adds `replicas[place]` to its broker's load.
     fn count(&mut self, replicas: &[NodeId], place: usize, is_of_topic: bool) {
         let Some(broker) = self.brokers.get_mut(&replicas[place]) else { return };
         for load in [Some(&mut broker.of_cluster), is_of_topic.then_some(&mut broker.of_topic)].into_iter().flatten() {

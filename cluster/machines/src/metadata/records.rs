@@ -29,7 +29,7 @@ pub(super) struct ClusterRecord {
     pub(super) claimed_producers: i64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) retired_epoch: i64,
-    /// `None` until the configs are seeded.
+    /// The cluster-wide configs; `None` until the first start has stored them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) config: Option<BTreeMap<String, String>>,
     pub(super) version: u8,
@@ -118,7 +118,7 @@ struct PartitionRecord {
     election: ElectionState,
 }
 
-/// A snapshot.
+/// The complete metadata, as stored in a snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StateRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -278,9 +278,9 @@ impl From<PartitionRecord> for PartitionState {
     }
 }
 
-/// The typed configs of a topic: its own values, else the values of the cluster. A newer version may have set a value
-/// that this version does not understand. Such a value stays stored, and its default is used here. If it were refused,
-/// the state of this node would differ from that of the others.
+/// Parses a topic's configs, falling back to the cluster's defaults. A newer release may have set a value that this
+/// release does not understand. Such a value stays stored, and the config's default is used here, because rejecting it
+/// would make this node's state differ from that of the other nodes.
 pub(super) fn typed(defaults: &BTreeMap<String, String>, overrides: &BTreeMap<String, String>) -> TopicConfig {
     let understood = defaults.iter().chain(overrides).filter(|(name, value)| topic_config::check(name, value).is_ok());
     let understood: BTreeMap<_, _> = understood.map(|(name, value)| (name.clone(), value.clone())).collect();

@@ -1,4 +1,4 @@
-//! The stored form of each command. Raft's log keeps these bytes.
+//! Tests that the encoding of each command is stable, because the Raft log stores these bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! The calls to the coordinator of a queue, and its replies. Nodes exchange them as JSON, so nothing is renamed.
+//! The calls that a queue coordinator accepts, and its replies. Nodes exchange them as JSON, so fields and variants
+//! must never be renamed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -17,8 +18,8 @@ use tidegate_model::queues::{OpenRecord, RecordState};
 use tidegate_model::security::Credential;
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerEpoch, Timestamp, TopicId, TopicName};
 
-/// What the scanner reports while the state of its queue must not grow.
-pub const NO_MEMORY: &str = "the queues of the node, or of its owner, take all their memory";
+/// The message that is reported while a queue cannot read more records because of a memory limit.
+pub const NO_MEMORY: &str = "the node or the queue's owner has reached its memory limit for queues";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -27,26 +28,27 @@ pub enum Call {
         id: QueueId,
         call: Box<QueueCall>,
     },
-    /// Returns [`Reply::Summaries`].
+    /// Requests the statistics of all the coordinator's queues. Returns [`Reply::Summaries`].
     Summaries,
-    /// Returns [`Reply::TransactionEnded`].
+    /// Commits or aborts the acknowledgements that a transaction has made. Returns [`Reply::TransactionEnded`].
     EndTransaction {
         marker: Marker,
     },
-    /// The result of a trim.
+    /// Tells the coordinator that the start of its own log, which checkpoints have made obsolete, has been deleted.
     Trimmed,
 }
 
-/// A call to one queue, with the reply of the same name unless it says otherwise.
+/// A call to one queue. Unless noted otherwise, it returns the `Reply` variant with the same name.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueCall {
-    /// Takes the verdicts, and then leases records.
+    /// Applies a worker's acknowledgements, and then leases more records to it.
     Work {
         settlements: Vec<Settlement>,
         acquire: Option<AcquireRequest>,
     },
-    /// Acknowledges records in the step of a transaction with this number. Returns [`Reply::Done`].
+    /// Acknowledges records in a transaction, which locks them until it ends. `number` identifies the request within
+    /// the transaction. Returns [`Reply::Done`].
     Lock {
         producer: ProducerEpoch,
         number: u32,
@@ -58,20 +60,20 @@ pub enum QueueCall {
         keys: Option<Vec<NonZeroU64>>,
         most: usize,
     },
-    /// The first offset of each source that retention has to keep.
+    /// Requests the first offset that retention must keep in each partition that the queue reads.
     Needed,
-    /// The offsets that are not finished, in up to so many ranges.
+    /// Returns the offsets of unfinished records, in at most `most` ranges per partition.
     Unfinished {
         most: usize,
     },
-    /// Returns [`Reply::Done`].
+    /// Moves the queue to new positions in its partitions. Returns [`Reply::Done`].
     Seek {
         positions: Vec<Position>,
     },
     Export(PartId),
-    /// Returns [`Reply::Done`].
+    /// Imports one part of a snapshot of the queue's state. Returns [`Reply::Done`].
     Import(ImportedPart),
-    /// Redrives or discards dead letters. `log` is that of their partition.
+    /// Delivers dead letters again (a redrive), or discards them. `log` is the state of the dead-letter partition.
     Choose {
         of: PartitionRef,
         log: LogState,
@@ -79,27 +81,29 @@ pub enum QueueCall {
         choice: DeadLetterChoice,
     },
     Heartbeat(Heartbeat),
-    /// Takes what the scanner has found, if that has seen the current `generation` of the sources. Otherwise it is
-    /// ignored. Without findings, the reply waits for another generation, or until a `paused` source is wanted.
+    /// Sent by the scanner, the task that reads the queue's partitions, to report what it has read and get its next
+    /// plan. The results are ignored unless `generation` is the current plan's version. If there are no results, the
+    /// reply waits until the plan changes or the queue needs records from a `paused` partition.
     Scan {
         generation: Option<u64>,
         results: ScanResults,
         paused: Vec<SourceIndex>,
         wait: Duration,
     },
-    /// Takes the ends of dying records. The reply has the next ones from the serial `from` on, and waits for some.
+    /// Reports which records have been copied to the dead-letter topic, and fetches the next ones to copy, starting at
+    /// serial number `from`. The reply waits if there are none.
     DeadLetter {
         ends: Vec<(u64, End)>,
         reported: Vec<(SourceIndex, Loss)>,
         from: u64,
         wait: Duration,
     },
-    /// Sets or clears the error of a task. Returns [`Reply::Done`].
+    /// Sets or clears the error of a background task. Returns [`Reply::Done`].
     Report {
         cause: StallCause,
         detail: Option<String>,
     },
-    /// Returns [`Reply::Done`].
+    /// Updates the status of the queue's webhook deliveries. Returns [`Reply::Done`].
     ReportPush(PushStatus),
 }
 
@@ -117,13 +121,13 @@ pub enum Reply {
     Needed(Vec<(PartitionRef, Offset)>),
     Unfinished(Vec<Position>),
     Export(ExportedPart),
-    /// The number of the dead letters that have had no choice before.
+    /// The number of dead letters that this call has redriven or discarded.
     Choose(u64),
     Heartbeat(Membership),
-    /// `None` if the wait has ended without a change.
+    /// Which offsets to read next for the queue; `None` if the wait ended without a change.
     Scan(Option<ScanPlan>),
     DeadLetter(DeadLetterBatch),
-    /// Whether the transaction was open.
+    /// Whether the commit or abort marker ended an open transaction.
     TransactionEnded(bool),
 }
 
@@ -135,56 +139,56 @@ pub struct Settlement {
     pub error: Option<Box<str>>,
 }
 
-/// A worker's request for records. [`Receive`](tidegate_model::queues::Receive) has the meanings.
+/// A worker's request for records. See [`Receive`](tidegate_model::queues::Receive) for the meaning of the fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AcquireRequest {
     pub holder: Box<str>,
-    /// Its revocation ends the lease.
+    /// The worker's credential. Revoking it ends the worker's lease on the records.
     pub credential: Option<Credential>,
     pub request: u128,
     pub max_records: usize,
     pub per_key: usize,
     pub lease_ms: u32,
     pub isolates_failures: bool,
-    /// Only records of these partitions, and redriven ones.
+    /// If set, the worker receives only records from these partitions, and dead letters that are being delivered again.
     pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
     pub wait: Duration,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct WorkReply {
-    /// One for each settlement.
+    /// The result of each acknowledgement in the request.
     pub outcomes: Vec<Outcome>,
     pub grant: Grant,
     pub sources: SourceRefs,
 }
 
-/// What a node needs to read the records of a source.
+/// Identifies a partition that a queue reads, so that a node can fetch its records.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SourceRef {
     pub of: PartitionRef,
-    /// The leader epoch in which the queue has last seen the log.
+    /// The partition's leader epoch when the queue last read it, used to detect log truncation.
     pub epoch: LeaderEpoch,
     pub has_dead_letters: bool,
 }
 
-/// The sources of the addresses in a reply.
+/// Maps the indexes by which a reply refers to the queue's partitions to the partitions themselves.
 pub type SourceRefs = BTreeMap<SourceIndex, SourceRef>;
 
-/// Where a queue is in a partition.
+/// A queue's progress in one of the partitions that it reads.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Position {
     pub of: PartitionRef,
-    /// All records from here on are unread.
+    /// The first offset that the queue has not read yet, with its leader epoch.
     pub next: Start,
-    /// The earlier offsets that are not finished, ascending.
+    /// The ranges of unfinished records before `next`, in ascending order.
     pub open: Vec<Range<Offset>>,
 }
 
-/// A part of a snapshot on its way to or from a client.
+/// Identifies one part of a snapshot that is being exported or imported.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct PartId {
-    /// The same for all parts of one export or import.
+    /// The id of the export or import that this part belongs to.
     pub transfer: u64,
     pub index: usize,
 }
@@ -194,7 +198,7 @@ pub struct ExportedPart {
     pub id: PartId,
     /// The number of parts.
     pub count: usize,
-    /// Only the first part has them.
+    /// The partitions that the snapshot covers. Only the first part lists them.
     pub sources: Vec<SnapshotSource>,
     pub data: String,
 }
@@ -204,7 +208,7 @@ pub struct SnapshotSource {
     pub index: SourceIndex,
     pub of: PartitionRef,
     pub has_dead_letters: bool,
-    /// The lowest offset that is open or unread.
+    /// The lowest offset that the queue still needs in this partition, because the record is unfinished or unread.
     pub first_needed: Option<Offset>,
 }
 
@@ -217,27 +221,28 @@ pub struct ImportedPart {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ImportedSource {
-    /// Its index in the snapshot.
+    /// The index by which the snapshot refers to this partition.
     pub index: SourceIndex,
     pub of: PartitionRef,
     pub has_dead_letters: bool,
-    /// The offsets and the leader epoch of its log.
+    /// The offset range and leader epoch of the partition's log.
     pub offsets: Range<Offset>,
     pub epoch: LeaderEpoch,
 }
 
-/// What the scanner has found in the logs. It is applied in the order of the fields.
+/// What the scanner task found when it read a queue's partitions. The coordinator applies the fields in declaration
+/// order.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ScanResults {
-    /// Logs that have lost their ends, with the first lost offset and their new epoch.
+    /// The logs that were truncated, each with its first lost offset and its new leader epoch.
     pub truncated: Vec<(SourceIndex, Start)>,
-    /// The first offsets of logs.
+    /// The log start offsets.
     pub starts: BTreeMap<SourceIndex, Offset>,
     pub scans: Vec<Scan>,
 }
 
 impl ScanResults {
-    /// The sources that it is about.
+    /// The partitions that these results refer to, by their index within the queue.
     pub fn sources(&self) -> impl Iterator<Item = SourceIndex> {
         let truncated = self.truncated.iter().map(|(index, _)| *index);
         truncated.chain(self.starts.keys().copied()).chain(self.scans.iter().map(|scan| scan.source))
@@ -248,20 +253,21 @@ impl ScanResults {
     }
 }
 
-/// What the scanner has to do.
+/// Tells the scanner, the task that reads a queue's partitions, which offsets to read next.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ScanPlan {
     pub generation: u64,
-    /// Those that have a leader, in the order of their indexes.
+    /// The queue's partitions that have a leader, ordered by index.
     pub sources: Vec<PlannedSource>,
-    /// Whether `sources` has only those of the last findings and the paused ones. The others have not changed.
+    /// Whether this plan is an incremental update. `sources` then lists only the partitions that were just read or are
+    /// paused, and the others are unchanged.
     pub is_partial: bool,
     /// The memory of the queue in bytes.
     pub memory: usize,
 }
 
 impl ScanPlan {
-    /// The position of a source in `sources`.
+    /// The position of a source partition in `sources`.
     pub fn position(&self, index: SourceIndex) -> Option<usize> {
         self.sources.binary_search_by_key(&index, |planned| planned.index).ok()
     }
@@ -271,13 +277,15 @@ impl ScanPlan {
 pub struct PlannedSource {
     pub index: SourceIndex,
     pub source: SourceRef,
-    /// As [`State::known_end`](tidegate_model::queues::State::known_end).
+    /// The offset after the last one that the queue has read or skipped; see
+    /// [`State::known_end`](tidegate_model::queues::State::known_end).
     pub known_end: Offset,
-    /// As [`Queue::wanted`](tidegate_model::queues::Queue::wanted).
+    /// The offsets to read next, unless the queue has reached a read-ahead, memory or in-flight limit; see
+    /// [`Queue::wanted`](tidegate_model::queues::Queue::wanted).
     pub wanted: Option<Range<Offset>>,
 }
 
-/// The dead letters that have to be written.
+/// A batch of records that the coordinator wants copied to the queue's dead-letter topic.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct DeadLetterBatch {
     pub letters: Vec<DeadLetter>,
@@ -288,13 +296,14 @@ pub struct DeadLetterBatch {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LossReport {
     pub source: SourceIndex,
-    /// `None` if the topic was deleted before this coordinator began.
+    /// The topic whose records were deleted before the queue finished them; `None` if the topic itself was deleted
+    /// before this coordinator started.
     pub topic: Option<TopicName>,
     pub partition: PartitionIndex,
     pub loss: Loss,
 }
 
-/// The figures of a queue.
+/// A queue's statistics.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Summary {
     pub id: QueueId,
@@ -305,7 +314,7 @@ pub struct Summary {
     pub members: usize,
     pub next_ready: Vec<Address>,
     pub sources: SourceRefs,
-    /// As [`State::marks`](tidegate_model::queues::State::marks).
+    /// Each partition's read and unread offset ranges; see [`State::marks`](tidegate_model::queues::State::marks).
     pub marks: BTreeMap<SourceIndex, Vec<(Range<Offset>, bool)>>,
 }
 
@@ -320,9 +329,8 @@ pub struct Description {
 /// Why a part of a queue's work has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stall {
-    /// The part.
     pub cause: StallCause,
-    /// A sentence.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
@@ -330,20 +338,20 @@ pub struct Stall {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StallCause {
-    /// The state is at one of its limits.
+    /// The queue has reached one of its limits.
     Limit,
     /// The stored state cannot be read.
     State,
-    /// A partition is not read.
+    /// One of the partitions that the queue consumes cannot be read.
     Scan,
-    /// Dead letters are not written.
+    /// Dead letters cannot be written.
     DeadLetters,
-    /// The endpoint gets no records.
+    /// Records cannot be pushed to the endpoint.
     Push,
 }
 
 impl StallCause {
-    /// The name that clients see.
+    /// The cause's name in API responses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Limit => "limit",
@@ -355,43 +363,41 @@ impl StallCause {
     }
 }
 
-/// How the pushes of a queue fare. It begins anew when the coordinator moves.
+/// The status of a queue's push delivery. It is reset when the coordinator moves to another node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushStatus {
-    /// Whether only probes are sent.
+    /// Whether the circuit breaker is open, so that only probe requests are sent.
     pub is_breaker_open: bool,
-    /// The number of requests that may be under way.
+    /// The current limit on concurrent requests to the webhook.
     pub window: u32,
-    /// The last requests, the newest first.
+    /// The most recent requests to the webhook, newest first.
     pub attempts: Vec<PushAttempt>,
 }
 
-/// One request to an endpoint.
+/// One HTTP request with which a queue pushed records to its webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushAttempt {
-    /// When it has begun.
+    /// When the request started.
     pub time: Timestamp,
-    /// Its `webhook-id`.
+    /// The request's `webhook-id` header.
     pub id: String,
-    /// The number of its records.
     pub records: usize,
-    /// How long it has taken.
     pub duration_ms: u64,
-    /// The status of the answer.
+    /// The HTTP status of the response.
     pub status: Option<u16>,
-    /// Why there was no answer.
+    /// Why there was no response.
     pub error: Option<String>,
 }
 
-/// A sign of life from one of Kafka's share consumers.
+/// A heartbeat from a Kafka share consumer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub member: MemberId,
-    /// 0 joins, and -1 leaves.
+    /// The member epoch: 0 to join, -1 to leave.
     pub epoch: i32,
     pub client_id: String,
     pub client_host: String,
-    /// `None` if they have not changed.
+    /// The subscribed topics; `None` if they are unchanged.
     pub topics: Option<BTreeSet<TopicName>>,
     pub session_timeout: Duration,
 }
@@ -399,34 +405,31 @@ pub struct Heartbeat {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Membership {
     pub member: ShareMember,
-    /// Whether the client has to be told its assignment.
+    /// Whether the client must be sent its assignment, because its heartbeat listed topics or did not have the current
+    /// member epoch.
     pub has_news: bool,
 }
 
 /// One of Kafka's share consumers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareMember {
-    /// Its id.
     pub id: MemberId,
-    /// It rises with each change of the assignment.
+    /// The member epoch, incremented whenever the assignment changes.
     pub epoch: i32,
-    /// The id that its client states.
     pub client_id: String,
     /// The address of its client.
     pub client_host: String,
-    /// The topics that it asks for.
+    /// The topics that the consumer subscribes to.
     pub topics: BTreeSet<TopicName>,
-    /// Those of them that the queue reads.
+    /// The subscribed topics that the queue reads.
     pub assignment: Vec<SharedTopic>,
 }
 
-/// A topic of which a share consumer gets all partitions.
+/// A topic assigned to a share consumer, which always gets all of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedTopic {
-    /// Its name.
     pub name: TopicName,
-    /// Its public id.
+    /// The topic id that clients see.
     pub id: TopicId,
-    /// The number of its partitions.
     pub partitions: u32,
 }

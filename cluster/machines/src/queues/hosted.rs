@@ -1,4 +1,4 @@
-//! One queue at its coordinator: its calls, and who waits for it.
+//! Runs one queue on its coordinator: handles the queue's calls, and tracks the workers and tasks that wait for it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
@@ -29,17 +29,19 @@ use super::snapshots::Snapshots;
 use super::sources::{Source, Sources};
 use crate::coordinator::{Answer, CallBatch};
 
-/// The receives that wait for one queue.
+/// The maximum number of receive requests that wait on one queue.
 const WORKERS_MAX: usize = 10_000;
-/// The memory of a partition that a queue reads: in the metadata, here, and in the scanner.
+/// The estimated memory for each partition that a queue reads, summed over the metadata, the coordinator and the
+/// scanner.
 const SOURCE_BYTES: usize = 1 << 10;
-/// The dead letters of one reply.
+/// The maximum number of dead letters in one reply.
 const DEAD_LETTERS_MAX: usize = 256;
-/// The keys of a description.
+/// How many record keys a queue's description lists, starting with the key that has the most unfinished records.
 const KEYS_SHOWN: usize = 10;
-/// The time between two looks for expired records and silent members.
+/// The interval between checks for expired records and timed-out members.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// A reply that is ready follows the write of its step at once. This only ends the wait if the task has stopped.
+/// The timeout for a reply that waits only for the coordinator's next log write. It matters only if the coordinator
+/// task has stopped.
 const READY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -48,26 +50,27 @@ pub(super) struct HostedQueue {
     pub(super) queue: Queue,
     sources: Sources,
     snapshots: Snapshots,
-    /// Changes whenever the scanner's plan may be wrong.
+    /// The version of the plan that tells the scanner task which offsets to read. It changes whenever that plan may be
+    /// out of date.
     generation: u64,
     workers: VecDeque<Worker>,
     scanner: Option<Scanner>,
     dead_letter_writer: Option<oneshot::Sender<Reply>>,
-    /// The replies that leave when the records of the step are acknowledged.
+    /// The replies to send once the queue's latest changes are written to the log and acknowledged.
     outbox: Vec<PendingReply>,
-    /// The deliveries whose worker had left.
+    /// Deliveries that could not be sent because the worker had stopped waiting.
     abandoned: Vec<Receipt>,
-    /// The credentials of the leases that this coordinator has granted.
+    /// The worker's credential for each lease that this coordinator has granted, so that revoking it can end the lease.
     credentials: BTreeMap<u64, Credential>,
     members: Members,
     errors: BTreeMap<StallCause, String>,
     push: Option<PushStatus>,
     next_sweep: Instant,
-    /// When [`HostedQueue::expire`] has work.
+    /// When [`HostedQueue::expire`] must next check for timeouts.
     pub(super) next_check: Instant,
 }
 
-/// A receive that waits.
+/// A receive request that is waiting for records.
 #[derive(Debug)]
 struct Worker {
     sender: oneshot::Sender<Reply>,
@@ -75,12 +78,12 @@ struct Worker {
     outcomes: Vec<Outcome>,
 }
 
-/// The scanner while it waits.
+/// A long poll from the task that reads the queue's partitions, which is waiting to be told what to read next.
 #[derive(Debug)]
 struct Scanner {
     sender: oneshot::Sender<Reply>,
     generation: u64,
-    /// The sources that it leaves out, because the queue has had enough of their records.
+    /// The partitions that are not being read, because the queue has reached a read-ahead, memory or in-flight limit.
     paused: Vec<SourceIndex>,
 }
 
@@ -91,7 +94,8 @@ struct PendingReply {
 }
 
 impl HostedQueue {
-    /// `generation` is any number that no earlier coordinator has had.
+    /// Starts running a queue. `generation` is the first version of its scan plan, and can be any number that no
+    /// earlier coordinator has used.
     pub(super) fn new(definition: Arc<QueueDefinition>, queue: Queue, generation: u64, now: Instant) -> Self {
         Self {
             definition,
@@ -113,7 +117,8 @@ impl HostedQueue {
         }
     }
 
-    /// Comes before each other use in a step.
+    /// Sets the queue's clock, and returns to the queue the records that were leased to workers that had stopped
+    /// waiting. Each batch of calls must do this before it uses the queue.
     pub(super) fn prepare(&mut self, now: Now) {
         self.queue.set_time(now);
         for receipt in std::mem::take(&mut self.abandoned) {
@@ -134,17 +139,17 @@ impl HostedQueue {
         }
     }
 
-    /// Adds the changes so far to the records of the step.
+    /// Appends the queue's unwritten changes to `records`, which the coordinator writes to its log next.
     pub(super) fn store(&mut self, records: &mut Vec<LogRecord>) {
         records.extend(LogRecord::changes(self.definition.id, &self.queue.take_events()));
     }
 
-    /// The entries that a call visits if it only looks.
+    /// Estimates how many of the queue's entries a query visits, for rate limiting. Returns 0 for other calls.
     pub(super) fn visits(&self, call: &QueueCall) -> usize {
         let Counts { ready, blocked, delayed, leased, dead_lettering } = self.queue.state().counts();
         let fifos_and_timers = ready + delayed + leased + dead_lettering;
         match call {
-            // It sorts them, which takes ten times as long.
+            // This query sorts the entries, which takes ten times as long.
             QueueCall::Unfinished { .. } => 10 * (fifos_and_timers + blocked).min(SORTED_RECORDS_MAX),
             QueueCall::Export(part) if part.index == 0 => 10 * fifos_and_timers + blocked,
             QueueCall::Import(part) if part.id.index == 0 => part.sources.len() * fifos_and_timers,
@@ -153,7 +158,7 @@ impl HostedQueue {
         }
     }
 
-    /// Decides each call but [`QueueCall::Lock`].
+    /// Handles any call except [`QueueCall::Lock`].
     pub(super) fn answer(&mut self, call: QueueCall, image: &MetadataImage) -> Result<Answer<Reply>, Error> {
         let reply = match call {
             QueueCall::Work { settlements, acquire } => return self.work(&settlements, acquire),
@@ -190,7 +195,7 @@ impl HostedQueue {
             QueueCall::Unfinished { most } => Reply::Unfinished(self.positions(most)),
             QueueCall::Export(id) => Reply::Export(self.snapshots.export(&self.queue, &self.sources, id)?),
             QueueCall::Import(_) if self.errors.get(&StallCause::Scan).is_some_and(|detail| detail == NO_MEMORY) => {
-                return Err(Error::Overloaded { what: "the state of the queues of the node" });
+                return Err(Error::Overloaded { what: "the node's memory for queues" });
             }
             QueueCall::Import(part) => {
                 self.replan();
@@ -211,13 +216,16 @@ impl HostedQueue {
                 self.push = Some(status);
                 Reply::Done
             }
-            QueueCall::Lock { .. } => return Err(Error::Internal("a queue knows no transaction".to_owned())),
+            QueueCall::Lock { .. } => return Err(Error::Internal("Lock was sent to the wrong handler".to_owned())),
         };
         Ok(Answer::Now(reply))
     }
 
+    /// Checks that the receipts (ids of deliveries) refer to leases that this coordinator knows.
+    ///
     /// # Errors
-    /// A receipt comes from a later coordinator. This one has been replaced, and would call the record finished.
+    /// A receipt was issued by a newer coordinator. This coordinator has therefore been replaced, and would wrongly
+    /// report the record as finished.
     pub(super) fn check_receipts(&self, mut receipts: impl Iterator<Item = Receipt>) -> Result<(), Error> {
         let are_known = receipts.all(|receipt| self.queue.state().has_granted(receipt.lease));
         if are_known { Ok(()) } else { Err(Error::LeaderUnavailable) }
@@ -228,7 +236,7 @@ impl HostedQueue {
         if acquire.is_some() && self.workers.len() >= WORKERS_MAX {
             self.workers.retain(|worker| !worker.sender.is_closed());
             if self.workers.len() >= WORKERS_MAX {
-                return Err(Error::Overloaded { what: "receives that wait for the queue" });
+                return Err(Error::Overloaded { what: "receive requests waiting on the queue" });
             }
         }
 
@@ -249,8 +257,8 @@ impl HostedQueue {
         }
     }
 
-    /// Returns the worker if it has got no record. Other attempts of its request get the same lease, because nobody
-    /// knows for which one the client still waits.
+    /// Leases records to a waiting worker. If none are available, gives `worker` back to the caller. Waiting retries of
+    /// the same request get the same lease, because it is unknown which attempt the client is still waiting for.
     fn lease(&mut self, worker: Worker) -> Option<Worker> {
         let request = worker.acquire.request;
         let unserved = self.serve(worker);
@@ -302,7 +310,7 @@ impl HostedQueue {
 
         let changed = BTreeSet::from_iter(results.sources().chain(paused));
 
-        // A refused finding changes nothing, and the plan tells the scanner how to go on.
+        // A rejected scan result changes nothing, and the next plan tells the scanner where to continue.
         for (source, Start { offset, epoch }) in results.truncated {
             let _ = self.queue.truncate(source, offset, epoch);
         }
@@ -318,8 +326,8 @@ impl HostedQueue {
         Answer::Now(Reply::Scan(Some(plan)))
     }
 
-    /// The plan of the scanner. A paused queue looks at no log, so that a restore can give it its positions before any
-    /// record ends.
+    /// Lists the offsets to read next in the queue's partitions. A paused queue reads nothing, so that a restore can
+    /// set its positions before any record is finished.
     fn plan(&self) -> ScanPlan {
         self.plan_of(self.sources.active.keys().copied(), false)
     }
@@ -341,12 +349,13 @@ impl HostedQueue {
         self.generation = self.generation.wrapping_add(1);
     }
 
-    /// `None` if no dead letter can be written now.
+    /// The next records to copy to the dead-letter topic, and the lost records to report there; `None` if there are
+    /// neither. No record is copied while the queue is paused or the record's topic is being restored.
     fn dead_letter_batch(&self, from: u64) -> Option<DeadLetterBatch> {
         // A restore leaves a queue paused if an operator has to check its user.
         let is_readable =
             |index| !self.queue.rules.is_paused && self.sources.active.get(&index).is_some_and(Source::is_readable);
-        // A letter that cannot be written must not keep the later ones waiting.
+        // Wrap around, so that a dead letter that cannot be written does not block later ones.
         let in_turn = self.queue.dead_letters(from..).chain(self.queue.dead_letters(..from));
         let letters =
             Vec::from_iter(in_turn.filter(|letter| is_readable(letter.address.source)).take(DEAD_LETTERS_MAX));
@@ -442,7 +451,7 @@ impl HostedQueue {
         }
     }
 
-    /// Ends what has reached its time.
+    /// Handles the queue's expired timeouts.
     pub(super) fn expire(&mut self, batch: &CallBatch<LogRecord>) {
         let now = self.queue.now.instant;
         self.queue.end_leases();
@@ -468,7 +477,8 @@ impl HostedQueue {
         });
     }
 
-    /// Ends a step: serves those who wait.
+    /// Runs at the end of each batch of calls: leases records to waiting workers, and prepares the replies for waiting
+    /// background tasks.
     pub(super) fn finish(&mut self, records: &mut Vec<LogRecord>) {
         self.store(records);
         let mut passed = Vec::new();
@@ -480,7 +490,7 @@ impl HostedQueue {
                 _ => self.lease(worker).inspect(|it| without_records.extend(it.acquire.partitions.iter().flatten())),
             };
             self.store(records);
-            // What this worker cannot get, no other one can.
+            // If a worker that accepts any partition gets nothing, neither will the others.
             let is_last = unserved.as_ref().is_some_and(|worker| worker.acquire.partitions.is_none());
             passed.extend(unserved);
             if is_last {
@@ -503,7 +513,7 @@ impl HostedQueue {
         self.next_check = self.queue.next_check().map_or(self.next_sweep, |check| check.min(self.next_sweep));
     }
 
-    /// Sends the replies of a step whose records are acknowledged.
+    /// Sends the replies that were held back until the queue's changes were written to the log and acknowledged.
     pub(super) fn send(&mut self) {
         for PendingReply { sender, reply } in self.outbox.drain(..) {
             if let Err(Reply::Work(WorkReply { grant, .. })) = sender.send(reply) {
@@ -516,10 +526,10 @@ impl HostedQueue {
 
 fn explain(limit: Limit) -> &'static str {
     match limit {
-        Limit::WaitingBytes => "the waiting and delayed records take all the memory of the queue, so no more are read",
-        Limit::Leased => "as many records are leased as a queue allows, so no lease begins",
+        Limit::WaitingBytes => "undelivered records fill the queue's memory limit, so no more records are read",
+        Limit::Leased => "the limit on leased records is reached; delivery resumes when some leases end",
         Limit::InFlight => {
-            "as many records are leased, have failed or are dying as a queue allows, so no new ones begin"
+            "too many records are leased, awaiting a retry or being dead-lettered, so no new records are delivered"
         }
     }
 }

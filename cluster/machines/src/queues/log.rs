@@ -7,12 +7,13 @@
 //! | kind | value | meaning |
 //! |---|---|---|
 //! | 0 | [`Events`] | changes of the queue |
-//! | 1 | empty | a checkpoint begins: it has the state at this place of the log |
-//! | 2 | [`Events`] | a piece of that checkpoint. Changes can stand between the pieces |
+//! | 1 | empty | a checkpoint begins: it captures the state at this position in the log |
+//! | 2 | [`Events`] | a piece of that checkpoint. Changes can appear between the pieces |
 //! | 3 | empty | the checkpoint is complete |
 //! | 4 | empty | a transaction has acknowledged records. Only this record belongs to the transaction |
 //!
-//! A queue begins with an empty checkpoint. So changes without a checkpoint before or after them show a damaged log.
+//! Every queue starts with an empty checkpoint, so changes with no checkpoint before or after them mean that the log is
+//! damaged.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -24,9 +25,11 @@ use tidegate_types::{Offset, ProducerSequence, Timestamp};
 
 use crate::coordinator::wire::WireError;
 
-/// The size of a log that needs no checkpoint.
+/// The minimum growth of the coordinator's log, in bytes, before it writes new checkpoints (full copies of its queues'
+/// state).
 pub(super) const LOG_BYTES_MIN: usize = 8 << 20;
-/// The pieces of one step. Calls wait for them.
+/// How many bytes of checkpoint data are added to one write of the coordinator's log. Client requests in the same write
+/// wait for it, so a large checkpoint is spread over several writes.
 const STEP_BYTES: usize = 1 << 20;
 /// The size of a record without its value.
 const RECORD_BYTES: usize = 64;
@@ -67,14 +70,14 @@ impl LogRecord {
     }
 }
 
-/// The records of a checkpoint.
+/// Encodes a queue's whole state as log records (a checkpoint), which make its earlier records obsolete.
 pub(super) fn checkpoint(queue: QueueId, state: &State) -> impl Iterator<Item = LogRecord> {
     let record = move |kind, value| LogRecord::Plain { kind, queue, value };
     let pieces = state.checkpoint().map(move |piece| record(Kind::Piece, piece.encode()));
     [record(Kind::Begin, Vec::new())].into_iter().chain(pieces).chain([record(Kind::Complete, Vec::new())])
 }
 
-/// The queues of a log that is being read.
+/// The queue states that are being rebuilt from the log.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     queues: HashMap<QueueId, Replayed>,
@@ -82,24 +85,24 @@ pub(super) struct Replay {
 
 #[derive(Debug, Default)]
 struct Replayed {
-    /// `None` before the first change or complete checkpoint.
+    /// The queue's state as replayed so far; `None` before its first change or complete checkpoint.
     state: Option<Result<State, InvalidEvent>>,
     /// The size of the last complete checkpoint.
     checkpoint_bytes: usize,
     next: Option<Unfinished>,
 }
 
-/// A checkpoint whose last piece has not come yet.
+/// A checkpoint of which the replay has read only some of the records so far.
 #[derive(Debug)]
 struct Unfinished {
     state: Result<State, InvalidEvent>,
     bytes: usize,
-    /// The changes since its begin.
+    /// The changes logged since the checkpoint started.
     changes: Vec<Vec<u8>>,
 }
 
 impl Replay {
-    /// Applies a record. Events that do not fit stop only their own queue.
+    /// Applies a record. Inconsistent events stop only the queue that they belong to.
     ///
     /// # Errors
     /// The key is invalid.
@@ -157,16 +160,17 @@ fn apply(state: &mut Result<State, InvalidEvent>, events: &[u8]) {
 pub(super) struct Checkpoints {
     /// The offset after the last record.
     end: Offset,
-    /// The size of the log since the begin of the last round.
+    /// The bytes appended to the log since the coordinator last started to checkpoint all its queues.
     log_bytes: usize,
-    /// The size of the checkpoints of the last round.
+    /// The total size of the queues' latest checkpoints.
     pub(super) state_bytes: usize,
     round: Option<Round>,
 }
 
 #[derive(Debug)]
 struct Round {
-    /// All its checkpoints begin at or after this offset.
+    /// The log end offset when this round of checkpoints started. The log before it can be deleted once the round is
+    /// complete.
     from: Offset,
     queues: Vec<QueueId>,
     /// The rest of the checkpoint that is being written.
@@ -174,25 +178,27 @@ struct Round {
 }
 
 impl Checkpoints {
-    /// Counts a record of the log.
+    /// Adds one record to the tracked log size, which determines when checkpoints are due.
     pub(super) fn note(&mut self, offset: Offset, value_bytes: usize) {
         self.end = offset.next();
         self.log_bytes += RECORD_BYTES + value_bytes;
     }
 
-    /// Counts the records of a step.
+    /// Adds newly written records to the tracked log size, which determines when checkpoints are due.
     pub(super) fn note_all(&mut self, first: Offset, records: &[LogRecord]) {
         self.end = first.checked_add(records.len() as u64).unwrap_or(Offset::MAX);
         self.log_bytes += records.iter().map(LogRecord::bytes).sum::<usize>();
     }
 
-    /// Whether [`Checkpoints::go_on`] has work.
+    /// Whether checkpoints of the queues are being written or should start. They start when the bytes logged since the
+    /// last round exceed both `LOG_BYTES_MIN` and three times the total size of the latest checkpoints.
     pub(super) fn is_due(&self) -> bool {
         self.round.is_some() || self.log_bytes > LOG_BYTES_MIN.max(3 * self.state_bytes)
     }
 
-    /// Adds the next pieces to `records`, which has all changes so far. After the last piece, returns the offset before
-    /// which the log can be deleted when `records` are acknowledged.
+    /// Continues writing the queues' checkpoints by appending to `records`, which must already contain all changes so
+    /// far. When all checkpoints are complete, returns the offset below which the log can be deleted once `records` are
+    /// acknowledged.
     pub(super) fn go_on<'s>(
         &mut self,
         queues: impl Iterator<Item = QueueId>,
@@ -211,7 +217,7 @@ impl Checkpoints {
                 let Some(queue) = round.queues.pop() else { return self.round.take().map(|round| round.from) };
                 round.records.extend(state_of(queue).into_iter().flat_map(|state| checkpoint(queue, state)));
             }
-            // The begin of a checkpoint is written in the step that has taken the state.
+            // A checkpoint's first record is written in the same call batch that captured the state.
             if let Some(record) = round.records.pop_front() {
                 bytes += record.bytes();
                 self.state_bytes += record.bytes();

@@ -1,4 +1,5 @@
-//! The queues of one partition of `__queue_state`, and their transactions.
+//! The state machine of a queue coordinator: manages the queues of one `__queue_state` partition, and the transactions
+//! that acknowledge their records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +27,8 @@ use crate::json_messages;
 /// The topic with the state of all queues.
 pub const QUEUES_TOPIC: &str = "__queue_state";
 
-/// How long the verdicts that wait can delay the end of a lease.
+/// The longest that a busy coordinator postpones the expiry of a worker's lease. It handles waiting requests first,
+/// because they may acknowledge the leased records.
 const OVERDUE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) type CallBatch = crate::coordinator::CallBatch<LogRecord>;
@@ -39,13 +41,13 @@ pub struct QueueCoordinator {
     queues: BTreeMap<QueueId, HostedQueue>,
     /// The queues whose state cannot be read. Their log is kept until they are deleted.
     broken: BTreeMap<QueueId, InvalidEvent>,
-    /// The queues that the step has used.
+    /// The queues that the current batch of calls has used, and that may therefore have changes to write.
     touched: BTreeSet<QueueId>,
     producers: Producers,
     checkpoints: Checkpoints,
     trims: Vec<Trim>,
     query_limiter: QueryLimiter,
-    /// The time of the last step.
+    /// When the coordinator last processed a batch of calls.
     last_batch: Option<Instant>,
 }
 
@@ -59,7 +61,8 @@ pub struct Trim {
 json_messages!(Call, Reply);
 
 impl StateMachine for QueueCoordinator {
-    /// Only checkpoints shorten the log, and no default of the cluster weakens it.
+    /// `__queue_state`. Its records may be deleted only after a checkpoint has replaced them, so cluster-wide topic
+    /// defaults must not weaken its configs.
     const TOPIC: InternalTopic = InternalTopic {
         name: QUEUES_TOPIC,
         partitions: 16,
@@ -73,7 +76,7 @@ impl StateMachine for QueueCoordinator {
         ],
     };
     const QUEUE: &'static str = "requests waiting for the coordinator of the queue";
-    /// The machine takes a queue or a topic that the metadata lacks for deleted.
+    /// Current metadata is required, because the machine treats a queue or topic that is missing from it as deleted.
     const NEEDS_CURRENT_METADATA: bool = true;
 
     type Call = Call;
@@ -122,7 +125,8 @@ impl StateMachine for QueueCoordinator {
         if batch.is_control() {
             self.producers.open.remove(&batch.producer_id);
         } else if batch.is_transactional() {
-            // Its step may be repeated. It finds its records locked, or the crash has left them unlocked.
+            // The transaction step may be retried. The retry finds its records either locked or, after a crash, still
+            // unlocked.
             let producer = ProducerEpoch { id: batch.producer_id, epoch: batch.producer_epoch };
             self.producers.note_records(producer, 0, None, 1, record.timestamp);
             self.producers.note_offset(producer, batch.first_offset());
@@ -185,7 +189,8 @@ impl StateMachine for QueueCoordinator {
         std::mem::take(&mut self.trims)
     }
 
-    /// A second seek would forget what was finished in between.
+    /// Whether a call is safe to retry. A seek is not, because a second seek would forget the records finished since
+    /// the first.
     fn is_repeatable(call: &Call) -> bool {
         !matches!(call, Call::Queue { call, .. } if matches!(**call, QueueCall::Seek { .. }))
     }
@@ -195,7 +200,7 @@ impl StateMachine for QueueCoordinator {
     }
 
     fn finish(&mut self, batch: &mut CallBatch) {
-        // The task calls `expire` only when no call waits, which may never be so.
+        // The task calls `expire` only when no call is waiting, which may never happen under load.
         self.expire_overdue(OVERDUE_MAX, batch);
         self.last_batch = Some(batch.now);
         for id in &self.touched {
@@ -216,7 +221,7 @@ impl StateMachine for QueueCoordinator {
 }
 
 impl QueueCoordinator {
-    /// The partition whose leader coordinates a queue; `None` if the topic is missing.
+    /// The `__queue_state` partition whose leader coordinates a queue; `None` if that topic does not exist.
     pub fn partition_of(image: &MetadataImage, queue: &QueueDefinition) -> Option<PartitionRef> {
         let topic = image.topic(QUEUES_TOPIC)?;
         Some(PartitionRef::new(topic, PartitionIndex::new(queue.name.partition(topic.partition_count()))))
@@ -233,7 +238,7 @@ impl QueueCoordinator {
         self.broken.is_empty() && self.checkpoints.is_due()
     }
 
-    /// Hosts a queue with the state that the log has, or with a new one.
+    /// Starts hosting a queue, with its state from the log or with an empty state.
     fn add(&mut self, definition: &Arc<QueueDefinition>, batch: &mut CallBatch) {
         let id = definition.id;
         let state = match self.replay.take(id) {
@@ -254,7 +259,7 @@ impl QueueCoordinator {
         self.queues.insert(id, HostedQueue::new(Arc::clone(definition), queue, generation, batch.now.into_std()));
     }
 
-    /// A queue for its use in a step.
+    /// Returns a queue, prepared for use in the current call batch.
     fn touch(&mut self, id: QueueId, batch: &CallBatch) -> Result<&mut HostedQueue, QueueError> {
         let Some(hosted) = self.queues.get_mut(&id) else {
             return Err(self
@@ -280,7 +285,8 @@ impl QueueCoordinator {
         answer
     }
 
-    /// The partition learns of the transaction first. So each lock in the log gets its marker, also after a crash.
+    /// Locks records that a transaction acknowledges. The transactional record is written before the locks, so every
+    /// lock in the log eventually gets a transaction marker, even after a crash.
     fn lock(
         &mut self,
         id: QueueId,
@@ -300,7 +306,8 @@ impl QueueCoordinator {
         Ok(())
     }
 
-    /// Returns whether the transaction was open. Its marker comes last, for the same reason.
+    /// Releases a transaction's locks, and returns whether it was open. The marker is written last, so that a crash
+    /// cannot leave a lock without an open transaction.
     fn end_transaction(&mut self, marker: Marker, batch: &mut CallBatch) -> bool {
         let Some(open) = self.producers.end(marker) else { return false };
         let with_locks = self.queues.iter().filter(|(_, hosted)| hosted.queue.state().has_locks());

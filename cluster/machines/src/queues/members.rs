@@ -1,6 +1,7 @@
-//! Kafka's share consumers. Each gets all partitions of its topics, so nothing depends on who else is a member.
+//! Tracks the Kafka share consumers of a queue. Every consumer is assigned all partitions of its topics, so assignments
+//! are independent of each other.
 //!
-//! Members are not stored. After a failover they are unknown, and join again. Their leases stay valid meanwhile.
+//! Members are not stored. After a failover they must rejoin, and their leases remain valid in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,17 +13,17 @@ use tidegate_types::{MemberId, TopicName};
 
 use super::calls::{Heartbeat, Membership, ShareMember, SharedTopic};
 
-/// The members of one queue, and the topics of all of them together.
+/// The limit on the number of a queue's members plus the number of their topic subscriptions.
 const ENTRIES_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Members {
-    /// Each with the end of its session.
+    /// Each member, with the time at which its session expires.
     members: BTreeMap<MemberId, (ShareMember, Instant)>,
 }
 
 impl Members {
-    /// `read` are the topics of the queue.
+    /// Handles a `ShareGroupHeartbeat`. `read` contains the topics that the queue reads.
     pub(super) fn beat(
         &mut self,
         beat: Heartbeat,

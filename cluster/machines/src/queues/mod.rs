@@ -1,19 +1,19 @@
-//! The queues of one partition of `__queue_state`, as the state machine of a coordinator.
+//! The queue coordinator: the state machine for the queues stored in one partition of `__queue_state`.
 //!
-//! The machine handles offsets only. Tasks of the gateway read the topics and write the dead letters, and bring their
-//! results as calls.
+//! The machine handles offsets only. Background tasks in the gateway read the topics (the *scanner*) and write the dead
+//! letters, and report their results as calls.
 //!
-//! | answer | synced on all in-sync replicas by then | a crash before it leaves |
+//! | request | synced on all in-sync replicas before the response | state after a crash before the response |
 //! |---|---|---|
-//! | receive | the scan of its records, and its lease | no lease, or one that a repeated request gets |
+//! | receive | the scan of its records, and its lease | no lease, or a lease that a retry receives |
 //! | ack, nack, extend, release | its event | the lease, which runs its full length again |
-//! | reject | that the record is dying | the same |
+//! | reject | that the record is being dead-lettered | the same |
 //!
 //! | file | subject |
 //! |---|---|
 //! | `machine` | the queues of the partition, and their transactions |
-//! | `hosted` | one queue: its calls, and who waits for it |
-//! | `sources`, `members` | the partitions that it reads; Kafka's share consumers |
+//! | `hosted` | one queue: its calls, and its waiting workers and tasks |
+//! | `sources`, `members` | the partitions that a queue reads; Kafka's share consumers |
 //! | `query_limiter` | the limit for calls that visit all records |
 //! | `log` | the records of the partition, their replay, and checkpoints |
 //! | [`calls`] | the calls and their replies |

@@ -1,23 +1,28 @@
-//! Limits the time that a coordinator spends on looks at large queues. The workers of all its queues wait meanwhile.
+//! Limits the time that a coordinator spends on queries of large queues, because a running query blocks the workers of
+//! all the coordinator's queues.
 
 use std::time::Duration;
 
 use tidegate_model::error::Error;
 use tokio::time::Instant;
 
-/// A visit of an entry takes about 10 ns, and looks get a tenth of the time.
+/// The time that the rate limiter charges for each queue entry that a query examines. The real cost is about 10 ns, so
+/// queries get a tenth of the coordinator's time.
 const VISIT_COST: Duration = Duration::from_nanos(100);
-/// A look at so many entries is always answered.
+/// A query that visits at most this many entries is always admitted.
 const FREE_VISITS: usize = 50_000;
 const BURST: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct QueryLimiter {
-    /// When the looks so far are paid for.
+    /// The rate limiter's state: each admitted query of a large queue moves this time forward by its estimated cost,
+    /// and further queries are rejected while it is more than 5 seconds (`BURST`) in the future.
     paid_at: Option<Instant>,
 }
 
 impl QueryLimiter {
+    /// Admits a query that will examine `visits` queue entries, if the rate limit allows it.
+    ///
     /// # Errors
     /// [`Error::Overloaded`].
     pub(super) fn admit(&mut self, visits: usize, now: Instant) -> Result<(), Error> {
@@ -26,7 +31,7 @@ impl QueryLimiter {
         }
         let begin = self.paid_at.map_or(now, |paid_at| paid_at.max(now));
         if begin > now + BURST {
-            return Err(Error::Overloaded { what: "looks at large queues" });
+            return Err(Error::Overloaded { what: "queries of large queues" });
         }
         self.paid_at = Some(begin + VISIT_COST * u32::try_from(visits).unwrap_or(u32::MAX));
         Ok(())

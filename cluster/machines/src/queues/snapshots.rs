@@ -1,6 +1,7 @@
-//! Exports and imports the state of a queue in parts.
+//! Exports and imports a queue's state in parts.
 //!
-//! Their progress is only in memory. After a failover the next part is refused, and the client starts again.
+//! The progress of a transfer is kept only in memory. After a failover the next part is rejected, and the client must
+//! start over.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -12,9 +13,9 @@ use tidegate_model::queues::snapshot::{ImportTarget, ImportTargets, SnapshotPart
 use super::calls::{ExportedPart, ImportedPart, ImportedSource, PartId, SnapshotSource};
 use super::sources::Sources;
 
-/// The exports of one queue that can be in progress.
+/// The maximum number of concurrent exports of one queue. Starting one more cancels the oldest.
 const EXPORTS_MAX: usize = 2;
-/// How long an export waits for the request of its next part.
+/// An export is cancelled if its client does not request the next part within this time.
 const EXPORT_IDLE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
@@ -39,7 +40,7 @@ impl Snapshots {
         self.exports.retain(|export| now < export.used_at + EXPORT_IDLE_MAX);
     }
 
-    /// Part 0 takes a new snapshot.
+    /// Returns one part of a snapshot. Requesting part 0 takes a new snapshot.
     pub(super) fn export(&mut self, queue: &Queue, sources: &Sources, id: PartId) -> Result<ExportedPart, Error> {
         if id.index > 0 {
             let export = self.exports.iter_mut().find(|it| it.transfer == id.transfer).ok_or_else(interrupted)?;
@@ -65,7 +66,8 @@ impl Snapshots {
         Ok(ExportedPart { id, count, sources: sources.collect(), data })
     }
 
-    /// Part 0 replaces the state of its sources. A retry of a part changes nothing.
+    /// Imports one part of a snapshot. Part 0 replaces the existing state of the imported source partitions. Retrying a
+    /// part changes nothing.
     pub(super) fn import(&mut self, queue: &mut Queue, sources: &Sources, part: ImportedPart) -> Result<(), Error> {
         let next = self.last_imported.filter(|last| last.transfer == part.id.transfer).map_or(0, |last| last.index + 1);
         if part.id.index != next {
@@ -78,7 +80,11 @@ impl Snapshots {
         for ImportedSource { index, of, has_dead_letters, offsets, epoch } in part.sources {
             let source = **known.get(&(&of, has_dead_letters)).ok_or(Error::LeaderUnavailable)?;
             if !sources.active[&source].is_restoring && !queue.rules.is_paused {
-                let detail = format!("pause the queue first, because the topic '{}' is not being restored", of.topic);
+                let detail = format!(
+                    "cannot import a snapshot into a running queue, because the topic '{}' is not being restored; \
+                     pause the queue first with `tidegate queue pause`",
+                    of.topic
+                );
                 return Err(QueueError::Refused(detail).into());
             }
             targets.insert(index, ImportTarget { source, offsets, epoch });

@@ -1,4 +1,4 @@
-//! The partitions that a queue reads, as the metadata has them.
+//! Keeps a queue's sources (the partitions that it reads) in line with the cluster metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::calls::{SourceRef, SourceRefs};
 
-/// The sources of a queue that it still reads.
+/// The partitions that a queue reads (its sources).
 #[derive(Debug, Default)]
 pub(super) struct Sources {
     pub(super) active: BTreeMap<SourceIndex, Source>,
-    /// Those that this coordinator has seen before their topics were deleted.
+    /// The queue's former partitions whose topics were deleted while this coordinator was running.
     pub(super) retired: BTreeMap<SourceIndex, Source>,
-    /// The topics from which they were derived, and whether they have dead letters.
+    /// The topics that the queue reads, each with a flag that is true for a dead-letter topic.
     topics: Vec<(Arc<Topic>, bool)>,
 }
 
@@ -30,14 +30,16 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Whether its records may be scanned and delivered. During a restore, the queue may still lack their state.
+    /// Whether the source partition's records may be scanned and delivered. They may not during a restore, because the
+    /// queue's state for them may still be missing.
     pub(super) fn is_readable(&self) -> bool {
         self.has_leader && !self.is_restoring
     }
 }
 
 impl Sources {
-    /// Adds the partitions that are new, and ends those that are gone. Returns whether anything may have changed.
+    /// Makes the queue start reading new partitions and stop reading removed ones. Returns whether anything may have
+    /// changed.
     pub(super) fn follow(&mut self, queue: &mut Queue, definition: &QueueDefinition, image: &MetadataImage) -> bool {
         let topics = topics_of(queue, definition, image);
         let address = |(topic, has_dead_letters): &(Arc<Topic>, bool)| (Arc::as_ptr(topic), *has_dead_letters);
@@ -101,7 +103,8 @@ impl Sources {
     }
 }
 
-/// The existing topics of a queue. An earlier dead-letter topic stays among them, because it may have redriven records.
+/// The existing topics that a queue reads. Former dead-letter topics are included, because they may contain records
+/// that an operator has sent back for redelivery.
 fn topics_of(queue: &Queue, definition: &QueueDefinition, image: &MetadataImage) -> Vec<(Arc<Topic>, bool)> {
     let settings = &definition.settings;
     let current = settings.dead_letter_topic.as_ref().and_then(|name| image.topic(name.as_str()));
@@ -122,18 +125,20 @@ fn start_of(definition: &QueueDefinition, id: SourceId) -> Start {
     starts.and_then(|starts| starts.get(id.partition.get() as usize)).copied().unwrap_or_default()
 }
 
-/// Reads a source from `start` on, unless the queue reads it already.
+/// Makes the queue read a partition from `start` on, and returns the partition's index within the queue. A partition
+/// that the queue already reads keeps its position.
 fn begin(queue: &mut Queue, id: SourceId, known: Option<SourceIndex>, start: Start) -> SourceIndex {
     let Some(index) = known else { return queue.add_source(id, start.offset, start.epoch) };
     if !id.has_dead_letters && queue.state().unread(index).is_none() {
-        // Its topic was taken out of the queue, and is added again.
+        // The source's topic was removed from the queue, and has been added again.
         let _ = queue.seek(index, start.offset, start.epoch);
     }
     index
 }
 
-/// Reads a source no more. Its open records are skipped if the topic still exists, and otherwise lost.
+/// Stops reading a source partition. Its unfinished records count as skipped if the topic still exists, and as lost
+/// otherwise.
 fn end(queue: &mut Queue, index: SourceIndex, exists: bool) {
-    // The index comes from the queue, and a source of dead letters ends only with its topic.
+    // This cannot fail: the index comes from the queue, and a dead-letter source ends only when its topic is deleted.
     let _ = if exists { queue.seek(index, Offset::MAX, LeaderEpoch::ZERO) } else { queue.retire(index) };
 }

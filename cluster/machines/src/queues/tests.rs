@@ -1,4 +1,4 @@
-//! The log of a partition with its checkpoints and trims.
+//! Tests the checkpoints and trimming of a queue coordinator's log.
 
 use std::num::NonZeroU64;
 use std::time::Instant;
@@ -18,7 +18,7 @@ fn offset(number: usize) -> Offset {
     Offset::new(number as u64).unwrap()
 }
 
-/// A queue with so many keys, each with one record.
+/// A queue with `keys` keys and one record per key.
 fn queue(keys: usize) -> Queue {
     let now = Now { instant: Instant::now(), wall: Timestamp::from_millis(0) };
     let rules = QueueRules { order: Order::Key, ..QueueRules::default() };
@@ -62,7 +62,8 @@ fn bytes(state: &State) -> Vec<Vec<u8>> {
     state.checkpoint().map(|piece| piece.encode()).collect()
 }
 
-/// The queues go on between the pieces of a checkpoint. A crash after any step leaves a log with their states.
+/// The queues keep changing while a checkpoint is written. After a crash at any call batch, the log still restores
+/// their states.
 #[test]
 fn the_log_is_whole_after_each_step_of_a_checkpoint() {
     let mut queues = [queue(150_000), queue(100)];

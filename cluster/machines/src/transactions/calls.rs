@@ -1,4 +1,4 @@
-//! The calls to a coordinator of transactions, and its replies. Each call can be repeated.
+//! The calls that a transaction coordinator accepts, and its replies. Every call is safe to retry.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -21,50 +21,56 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
-    /// Returns `Begun`, or `Ended` if the key was committed.
+    /// Starts a transaction. Returns `Begun`, or `Ended` if a request with the same idempotency key has been committed.
     Begin(Begin),
-    /// Returns `Ended` if the key was committed, else `Done`.
+    /// Returns `Ended` if a request with this idempotency key has been committed, otherwise `Done`.
     FindKey { key: RequestKey },
-    /// Returns `Granted`, or `Stepped` for a copy of the last step.
+    /// Asks for permission to write a step (one request's records) in a transaction. Returns `Granted`, or `Stepped`
+    /// for a retry of the last step.
     BeginStep { id: TransactionId, access: Access, number: u32, write: Write },
-    /// Without `written`, the step has appended nothing. The step of a single request commits, and returns `Ended`.
+    /// Reports that a step (one request's records) has been written. `written` is `None` if nothing was appended. In a
+    /// single-request transaction, this call also commits and returns `Ended`.
     EndStep { id: TransactionId, attempt: u64, written: Option<WrittenStep> },
-    /// Aborts. `is_settled` says that no append of the step is still on its way.
+    /// Aborts the transaction because one of its requests could not be written. `is_settled` means that none of that
+    /// request's appends is still in flight.
     FailStep { id: TransactionId, is_settled: bool },
-    /// Returns `Ended`.
+    /// Commits the transaction, in which the client has made `steps` write requests. Returns `Ended`.
     Commit { id: TransactionId, access: Access, steps: u32 },
-    /// Returns `Ended`.
+    /// Aborts the transaction. Returns `Ended`.
     Abort { id: TransactionId, access: Access },
-    /// Gives a name a new holder, if `follows` is the epoch of its present one. Otherwise it returns `Holder`.
+    /// Takes over a transactional id, fencing the client that holds it. `follows` must be that client's epoch;
+    /// otherwise the reply is `Holder`, which contains the epoch to retry with.
     Claim { name: TransactionalId, owner: Option<Principal>, follows: Option<i64> },
     /// A call for one of Kafka's clients.
     Kafka {
         name: TransactionalId,
         call: KafkaCall,
-        /// Only for a request that the client has sent to its coordinator.
+        /// The client's connection, if the client sent the request directly to its coordinator.
         #[serde(skip)]
         connection: Option<ClientConnection>,
     },
-    /// Returns `Names` with this name, or with all.
+    /// Describes the transactional id `only`, or all transactional ids. Returns `Names`.
     Names { only: Option<TransactionalId> },
-    /// Returns those that will never commit.
+    /// Checks the transactions that a partition still has open. Returns those that will never commit, so that the
+    /// partition can abort them.
     FindOrphans { open: Vec<OpenInPartition> },
-    /// Returns `Described` with one transaction.
+    /// Describes one transaction. Returns `Described`.
     Describe { id: TransactionId, access: Access },
-    /// Returns `Described` with the transactions that have not ended.
+    /// Lists the transactions that have not ended. Returns `Described`.
     List { access: Access },
-    /// Returns the memory of each owner.
+    /// Returns how much of this coordinator's transaction memory each user occupies.
     Usage,
-    /// Reports that all markers are acknowledged. No other node can say that.
+    /// Reports that all of a transaction's markers are acknowledged. Only the coordinator's own node can send this
+    /// call.
     #[serde(skip)]
     Marked { id: TransactionId, is_visible: bool },
 }
 
 impl Call {
-    /// Returns whether the reply asks for the call again, and prepares the call for that.
+    /// Returns whether `reply` requires the call to be sent again and, if so, updates the call.
     ///
-    /// A call that fences names what it follows. Only a caller that still waits can correct that, so a late copy of
-    /// the call changes nothing.
+    /// A call that fences an earlier producer or transaction must name it in `follows`, and learns that value from the
+    /// first reply. This keeps a delayed duplicate of the call from fencing a newer one.
     pub fn prepare_repeat(&mut self, reply: &Reply) -> bool {
         match (self, reply) {
             (Self::Claim { follows, .. }, Reply::Holder { epoch }) => *follows = *epoch,
@@ -76,13 +82,15 @@ impl Call {
     }
 }
 
-/// A call for a client that knows its producer id and epoch. It returns `Producer`, with those for the next call.
+/// A call for a Kafka client, which knows its producer id and epoch. Returns `Producer` with the id and epoch to use
+/// next.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KafkaCall {
-    /// Fences the earlier holders of the name. A holder that recovers from an error has `presented`.
+    /// Fences the earlier holders of the transactional id. A client that is recovering from an error sends its current
+    /// id and epoch in `presented`.
     Init { owner: Option<Principal>, timeout: Duration, presented: Option<ProducerEpoch> },
-    /// Comes before the first batch in these partitions, and begins a transaction if none is open.
+    /// Adds partitions to the transaction before their first batch is written. Starts a transaction if none is open.
     Add {
         producer: ProducerEpoch,
         partitions: Vec<PartitionRef>,
@@ -91,24 +99,24 @@ pub enum KafkaCall {
     },
     /// Checks that the open transaction has these partitions.
     Verify { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
-    /// A client that keeps its epoch gets `RevokeGuards`, unless `revoked` is the result of the latest one.
+    /// Commits or aborts (`EndTxn`). If the client keeps its epoch across transactions, late writes must be blocked
+    /// first: the reply is `RevokeGuards` until `revoked` reports that this has been done.
     End { producer: ProducerEpoch, outcome: Outcome, keeps_epoch: bool, revoked: Option<GuardsRevoked> },
 }
 
-/// The result of [`Reply::RevokeGuards`].
+/// Confirms that a transaction's partitions now reject its late writes, as [`Reply::RevokeGuards`] requested.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct GuardsRevoked {
     pub round: u64,
-    /// Where the transaction has begun, in each partition that has a batch of it.
+    /// The transaction's first offset in each partition that it has written to.
     pub first_offsets: Vec<(PartitionRef, Offset)>,
 }
 
 /// The connection of one of Kafka's clients to this node.
 #[derive(Debug, Clone, Copy)]
 pub struct ClientConnection {
-    /// No other connection of the node has this number.
+    /// The connection's id, unique within this node.
     pub number: u64,
-    /// When the node has accepted it.
     pub accepted_at: Instant,
 }
 
@@ -117,7 +125,8 @@ pub struct ClientConnection {
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
     Begun(TransactionId),
-    /// The step may append, with the first sequence of each batch.
+    /// The request may append its batches to the transaction. `sequences` contains the first sequence number of each
+    /// batch.
     Granted {
         sequences: Vec<i32>,
         time_left: Duration,
@@ -131,7 +140,8 @@ pub enum Reply {
         epoch: i64,
     },
     Producer(ProducerEpoch),
-    /// The caller has to seal these partitions, and to repeat its call with the result.
+    /// The caller must revoke the producer's verification guards in these partitions, and repeat the call with the
+    /// result.
     RevokeGuards {
         round: u64,
         partitions: Vec<PartitionRef>,
@@ -143,38 +153,40 @@ pub enum Reply {
     },
     Described(Vec<TransactionDescription>),
     Usage(Vec<OwnerUsage>),
-    /// An earlier request was in the way. The call has waited for it, and has to be repeated.
+    /// An earlier request was still in progress. The call has waited for it, and must now be retried.
     Busy,
-    /// What a claim has to follow.
+    /// The epoch of the client that currently holds the transactional id. To take over the id, the caller must retry
+    /// with this value in `follows`.
     Holder {
         epoch: Option<i64>,
     },
-    /// What a begin has to follow.
+    /// The transactional id's last transaction. The caller must retry `Begin` with this value in `follows`.
     LastTransaction {
         id: Option<TransactionId>,
     },
     Done,
 }
 
-/// How a transaction begins.
+/// The parameters for starting a transaction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Begin {
     pub access: Access,
     pub name: Option<NamedProducer>,
     pub timeout: Duration,
     pub key: Option<RequestKey>,
-    /// The only step of a single request.
+    /// The data to write, if the whole transaction consists of this one request.
     pub write: Option<Write>,
-    /// The last transaction of the name. A long transaction begins only if this is right.
+    /// The previous transaction of this transactional id, as far as the caller knows. If it is wrong, a multi-request
+    /// transaction does not start, and the reply contains the value to retry with. This keeps a delayed duplicate from
+    /// fencing a newer transaction.
     pub follows: Option<TransactionId>,
 }
 
-/// One holder of a transactional id.
+/// A producer, identified by its transactional id and the epoch in which it claimed that id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedProducer {
-    /// The name.
     pub id: TransactionalId,
-    /// The result of `Gateway::claim_transactional_id`.
+    /// The epoch that `Gateway::claim_transactional_id` returned to this producer.
     pub epoch: i64,
 }
 
@@ -188,12 +200,13 @@ pub struct RequestKey {
 /// A caller, and the transactions that it may use.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Access {
-    /// `None` without an account.
+    /// The calling user; `None` if the caller has no account.
     pub caller: Option<Principal>,
-    /// A hash of the scope of its token. Ids can be guessed, so it reaches only what was begun with the same scope.
+    /// A hash of the scope of the caller's token. Transaction ids can be guessed, so a scoped token may access only
+    /// transactions that were started with the same scope.
     pub scope: Option<i64>,
     pub credential: Option<Credential>,
-    /// Whether it also reaches the transactions of others.
+    /// Whether the caller may also access other users' transactions.
     pub reaches_all: bool,
 }
 
@@ -207,19 +220,20 @@ impl Access {
     }
 }
 
-/// What a step is about to append.
+/// The data that one request of a transaction (a step) is about to append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Write {
-    /// Tells a repeated call from the call of a repeated request.
+    /// Identifies one attempt of the client's request. The value stays the same when a node resends this call to the
+    /// coordinator, and changes when the client itself retries.
     pub attempt: u64,
-    /// A hash of the request.
+    /// A hash of the request's content, used to check that a retry is unchanged.
     pub content: i32,
-    /// The node that appends, and the metadata entry that has put it online.
+    /// The node that appends the records. `online_since` is the index of the metadata entry that brought it online.
     pub node: NodeId,
     pub online_since: Option<u64>,
     pub batches: Vec<PlannedBatch>,
     pub offsets: Option<PlannedOffsets>,
-    /// The partition of `__queue_state` in which it acknowledges records.
+    /// The `__queue_state` partition to write to, if the request acknowledges queue records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipts: Option<PartitionRef>,
 }
@@ -238,7 +252,7 @@ pub struct PlannedOffsets {
 }
 
 impl Write {
-    /// The first sequence of each batch, if the partitions go on at `next`.
+    /// The first sequence number of each batch. `next` returns a partition's next unused sequence number.
     pub fn sequences(&self, next: impl Fn(&PartitionRef) -> i32) -> Vec<i32> {
         let mut reached = HashMap::new();
         let mut sequences = Vec::new();
@@ -250,7 +264,7 @@ impl Write {
         sequences
     }
 
-    /// The most that its results take: two numbers and a timestamp for each record, as text.
+    /// An upper bound on the size of the request's produce results: two numbers and a timestamp per record, as text.
     pub(super) fn result_bytes(&self) -> usize {
         self.batches.iter().map(|batch| 32 * batch.records as usize).sum()
     }
@@ -261,31 +275,33 @@ impl Write {
     }
 }
 
-/// A step whose appends are all acknowledged.
+/// The result of one request of a transaction (a step), after all its appends are acknowledged.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WrittenStep {
-    /// The offsets of each batch.
+    /// The offsets of each record batch that the request appended.
     pub offsets: Vec<Range<Offset>>,
     pub durability: Durability,
-    /// What a repeated request gets. Only the gateway reads it.
+    /// The results to return if the request is retried. They are opaque to the coordinator; only the gateway reads
+    /// them.
     pub results: String,
 }
 
-/// A transaction that is decided.
+/// A transaction whose commit or abort has been decided.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Ended {
-    /// As [`Access::scope`].
+    /// A hash of the token scope with which the transaction was started; see [`Access::scope`].
     pub scope: Option<i64>,
     pub id: TransactionId,
     pub owner: Option<Principal>,
     pub name: Option<TransactionalId>,
-    /// `None` if it is committed.
+    /// Why the transaction was aborted; `None` if it was committed.
     pub reason: Option<AbortReason>,
     pub steps: u32,
     pub is_visible: bool,
     pub durability: Durability,
     pub key: Option<RequestKey>,
-    /// `None` without a key, and if the coordinator had no memory for them.
+    /// The produce results to return for a retry. `None` if the request had no idempotency key, or if the coordinator
+    /// lacked the memory to keep them.
     pub results: Option<String>,
 }
 
@@ -297,7 +313,7 @@ pub struct OpenInPartition {
     pub first_offset: Offset,
 }
 
-/// The bytes that an owner has, and may have, in one coordinator.
+/// An owner's memory usage and limit on one coordinator, in bytes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct OwnerUsage {
     pub owner: Principal,
@@ -309,66 +325,61 @@ pub struct OwnerUsage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionState {
-    /// It takes steps.
+    /// The transaction accepts more writes.
     Open,
-    /// Its commit is decided, and a partition lacks the marker.
+    /// The commit is decided, but not all partitions have the marker yet.
     Committing,
-    /// Its abort is decided, and a partition lacks the marker.
+    /// The abort is decided, but not all partitions have the marker yet.
     Aborting,
-    /// All partitions have its commit marker.
+    /// All partitions have the commit marker.
     Committed,
-    /// No reader gets its records.
+    /// The transaction's records are hidden from readers.
     Aborted,
 }
 
-/// A transaction, for its caller and for administrators.
+/// A transaction as it is shown to its caller and to administrators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionDescription {
-    /// While it is open, the credential whose revocation aborts it.
+    /// The credential of an open transaction. Revoking it aborts the transaction.
     pub credential: Option<Credential>,
-    /// Its id, which has the time of its begin.
+    /// The id, which includes the start time.
     pub id: TransactionId,
-    /// Its state.
     pub state: TransactionState,
-    /// Why it is aborted.
+    /// Why the transaction was aborted.
     pub reason: Option<AbortReason>,
-    /// The name under which it runs.
     pub transactional_id: Option<TransactionalId>,
-    /// The user that has begun it; `None` without accounts.
+    /// The user that started the transaction; `None` if the cluster has no accounts.
     pub caller: Option<Principal>,
-    /// Its deadline, while it is open.
+    /// When the transaction times out, if it is open.
     pub expires_at: Option<Timestamp>,
-    /// The time since its begin.
+    /// The time since the transaction started.
     pub age: Duration,
-    /// The number of the steps that are written.
+    /// The number of write requests (steps) that the transaction has completed.
     pub steps: u32,
-    /// The partitions to which it writes records.
+    /// The partitions to which the transaction writes records.
     pub partitions: Vec<TransactionPartition>,
-    /// The groups whose offsets it commits.
+    /// The groups whose offsets the transaction commits.
     pub groups: Vec<GroupId>,
 }
 
 /// A transactional id with its last transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameDescription {
-    /// The name.
     pub name: TransactionalId,
-    /// The id and epoch of its open transaction, or of the next one.
+    /// The producer id and epoch of the open transaction, or of the next transaction.
     pub producer: ProducerEpoch,
-    /// The timeout of its transactions.
+    /// The transaction timeout.
     pub timeout: Duration,
-    /// The state of the transaction; `None` if the holder has begun none.
+    /// The state of the last transaction; `None` if the client that holds the transactional id has not started one.
     pub state: Option<TransactionState>,
-    /// The begin of the transaction.
     pub begun_at: Option<Timestamp>,
-    /// The partitions of an unfinished transaction, in their order. Those of `__consumer_offsets` are among them.
+    /// The partitions of an unfinished transaction, sorted, including partitions of `__consumer_offsets`.
     pub partitions: Vec<TopicPartition>,
 }
 
 /// A partition of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionPartition {
-    /// The partition.
     pub partition: TopicPartition,
     /// The offset of the transaction's first record, once that is acknowledged.
     pub first_offset: Option<Offset>,

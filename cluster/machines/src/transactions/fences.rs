@@ -1,5 +1,7 @@
-//! Which fenced nodes may still answer readers. A node that refuses connections is fenced before its lease has ended,
-//! and may be running behind a firewall. No lease is renewed after the fence, or is longer than a session.
+//! Tracks which fenced nodes may still be serving readers.
+//!
+//! A node that refuses connections is fenced before its node lease expires, but it may still be running behind a
+//! firewall. A lease is never renewed after the node is fenced, and lasts at most one session timeout.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +11,18 @@ use tokio::time::Instant;
 
 #[derive(Debug, Clone, Copy)]
 struct Fence {
-    /// The `since` of the node in the metadata.
+    /// The index of the metadata entry that put the node into the fenced state.
     since: u64,
     lease_end: Instant,
 }
 
-/// The fenced nodes.
+/// Tracks how long each fenced node may still be serving readers.
 #[derive(Debug, Default)]
 pub struct Fences(BTreeMap<NodeId, Fence>);
 
 impl Fences {
-    /// Takes the current metadata. A fence counts from the time at which this node first sees it.
+    /// Updates the fenced nodes from the metadata. The time for which a fenced node may still serve clients is counted
+    /// from when this node first sees it fenced.
     pub fn note(&mut self, image: &MetadataImage, now: Instant) {
         let lease_end = now + image.controller_config.session_timeout;
         let known = std::mem::take(&mut self.0);
@@ -29,7 +32,8 @@ impl Fences {
         }
     }
 
-    /// Whether one of these nodes is fenced, and may not know it.
+    /// Whether any of these nodes is fenced but may still be serving clients, because its node lease may not have
+    /// expired.
     pub fn may_serve(&self, nodes: &[NodeId], now: Instant) -> bool {
         self.0.iter().any(|(node, fence)| now < fence.lease_end && nodes.contains(node))
     }

@@ -1,4 +1,5 @@
-//! The keys of committed requests. No key is forgotten within its window: without room, new keys are refused.
+//! Remembers the idempotency keys of committed requests. A key is never forgotten within the idempotency window; when
+//! the limit is reached, new keys are rejected instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,28 +14,30 @@ use super::calls::{Ended, RequestKey};
 use super::state::age;
 use crate::coordinator::StateLimit;
 
-/// How long a request can be repeated. The log keeps its decision for longer.
+/// How long a request can be retried without creating a duplicate. The log keeps the commit decision for longer.
 pub const WINDOW: Duration = Duration::from_secs(600);
-/// How long a key is kept. The margin covers jumps of the clocks in a replay.
+/// How long an idempotency key is kept: the retry window, plus a margin for clock jumps in the replayed log.
 pub(super) const KEY_LIFETIME: Duration = WINDOW.saturating_add(Duration::from_secs(10));
-/// The most time that a replay counts between two records. A longer gap may be the jump of a clock.
+/// During a log replay, idempotency keys age by the time between consecutive records, but by at most this much per
+/// record. A longer gap may be a clock jump, which must not expire keys early.
 const GAP_MAX: Duration = Duration::from_secs(1);
-/// The keys of one coordinator. Each takes about 80 bytes.
+/// The maximum number of idempotency keys on one coordinator. Each takes about 80 bytes.
 const KEYS_MAX: usize = 1 << 17;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Keys {
     commits: BTreeMap<i64, Commit>,
-    /// The oldest key of each owner comes first.
+    /// Each user's idempotency keys with their expiry times, oldest first.
     owners: BTreeMap<Option<Principal>, VecDeque<Expiry>>,
     limit: StateLimit<KEYS_MAX>,
-    /// The time that the replayed records span, and the time since the replay.
+    /// The clock by which idempotency keys expire: the time spanned by the replayed records, plus the time since the
+    /// replay.
     elapsed: Duration,
     last_record_at: Option<Timestamp>,
     last_tick: Option<Instant>,
 }
 
-/// An outcome without its results. The parts of its id are separate fields, which saves their padding.
+/// A committed transaction, without its results. The transaction id is split into separate fields to avoid padding.
 #[derive(Debug, Clone, Copy)]
 struct Commit {
     content: i32,
@@ -43,7 +46,7 @@ struct Commit {
     epoch: i16,
     is_visible: bool,
     durability: Durability,
-    /// The second of [`Keys::elapsed`] in which the key expires.
+    /// When the idempotency key expires, in seconds on the [`Keys::elapsed`] clock.
     until: u64,
 }
 
@@ -54,7 +57,7 @@ struct Expiry {
 }
 
 impl Keys {
-    /// The outcome of a key, without its results, owner and name.
+    /// The outcome for an idempotency key, without the results, owner and transactional id.
     pub(super) fn get(&self, key: i64) -> Option<Ended> {
         let Commit { content, begun_at, producer_id, epoch, is_visible, durability, .. } = *self.commits.get(&key)?;
         let producer = ProducerEpoch { id: producer_id, epoch };
@@ -72,13 +75,14 @@ impl Keys {
         })
     }
 
-    /// Checks that an owner can begin a request with a new key. The requests under way have their own limit.
+    /// Checks that a user is below its limit on remembered idempotency keys. Requests in progress are limited
+    /// separately.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
     pub(super) fn check_room(&self, owner: Option<&Principal>) -> Result<(), Error> {
         let has_room = self.limit.has_room(owner, 1, owner.is_some());
-        if has_room { Ok(()) } else { Err(Error::Overloaded { what: "the caller's idempotency keys of transactions" }) }
+        if has_room { Ok(()) } else { Err(Error::Overloaded { what: "this user's transaction idempotency keys" }) }
     }
 
     pub(super) fn add(&mut self, key: RequestKey, ended: &Ended) {
@@ -92,13 +96,14 @@ impl Keys {
         self.owners.entry(ended.owner.clone()).or_default().push_back(Expiry { key: key.id, until });
     }
 
-    /// Lets the time between two replayed records pass. Otherwise the expired keys of the log would take all room.
+    /// Ages the idempotency keys by the time between two replayed records. Without this, expired keys in the log would
+    /// use up the limit.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let before = self.last_record_at.replace(written_at).unwrap_or(written_at);
         self.advance(age(before, written_at).min(GAP_MAX));
     }
 
-    /// Lets the time since the last tick pass.
+    /// Ages the idempotency keys by the time since the last call.
     pub(super) fn tick(&mut self, now: Instant) {
         let before = self.last_tick.replace(now).unwrap_or(now);
         self.advance(now.saturating_duration_since(before));

@@ -9,7 +9,7 @@
 //! | 10,001 | the holder: i64 epoch (0 for a slot, −1 for Kafka's clients), user |
 //! | 10,002 | the transaction: i16 epoch, user, i8 reason of the abort (−1 for none), i32 steps, i8 flags |
 //! | 10,003 | for each partition: the id of its topic, i64 first offset and i64 end of the records (−1 for none) |
-//! | 10,004 | i64 and i16: the id and epoch that a client has given up for these |
+//! | 10,004 | i64 and i16: the id and epoch that the client had before the current ones |
 //! | 10,005 | i64: the hash of the scope with which the transaction began |
 //! | 10,006 | the credential of an open transaction, as JSON |
 
@@ -57,7 +57,7 @@ const VISIBLE_FLAG: i8 = 4;
 #[derive(Debug, Clone)]
 pub struct LogRecord {
     pub(super) key: Vec<u8>,
-    /// `None` deletes the name.
+    /// The encoded state of the transactional id; `None` is a tombstone that deletes the id.
     pub(super) value: Option<Vec<u8>>,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn encode(name: &str, producer: Option<&Producer>) -> LogRecord {
 
 fn encode_value(producer: &Producer) -> Vec<u8> {
     let transaction = producer.transaction.as_ref();
-    // A decision has the producer of its markers.
+    // A decision record stores the producer id and epoch with which its markers are written.
     let stored = transaction.filter(|it| it.phase == Phase::Ending).map_or(producer.current, |ending| ProducerEpoch {
         epoch: ending.id.producer.epoch.saturating_add(i16::from(!ending.keeps_epoch)),
         ..ending.id.producer
@@ -178,7 +178,7 @@ fn encode_tags(producer: &Producer, stored: ProducerEpoch) -> Vec<(usize, Vec<u8
     tags
 }
 
-/// Returns the name, and its producer unless the record deletes it.
+/// Returns the transactional id and its producer. The producer is `None` for a tombstone.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(TransactionalId, Option<Producer>), WireError> {
     let name = TransactionalId::new(after_version(key, KEY_VERSION)?.string()?).map_err(|_| WireError::OutOfRange)?;
     Ok((name, value.map(decode_value).transpose()?))

@@ -1,4 +1,4 @@
-//! The transactions as the state machine of a coordinator.
+//! Implements the coordinator state machine trait for transactions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::json_messages;
 
 /// The topic with the state of all transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-/// How long a reply waits for markers, or for an earlier request.
+/// The longest that the coordinator delays a reply while it waits for transaction markers to be written, or for an
+/// earlier request to finish. After this time it replies anyway.
 const REPLY_WAIT: Duration = Duration::from_secs(1);
 
 /// The transactions of one partition, and the callers that wait for them.
@@ -45,7 +46,8 @@ impl Default for TransactionCoordinator {
 json_messages!(Call, Reply);
 
 impl StateMachine for TransactionCoordinator {
-    /// A lost decision would tear its transaction, so no default of the cluster weakens this topic.
+    /// `__transaction_state`. A lost commit decision could leave a transaction partly committed, so cluster-wide topic
+    /// defaults must not weaken this topic's configs.
     const TOPIC: InternalTopic = InternalTopic {
         name: TRANSACTIONS_TOPIC,
         partitions: 50,

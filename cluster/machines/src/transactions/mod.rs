@@ -1,4 +1,7 @@
-//! The coordinator of transactions (`docs/decisions/transactions.md`).
+//! The transaction coordinator (`docs/decisions/transactions.md`).
+//!
+//! A *step* is the part of a transaction that one request writes. A *long* transaction spans several requests. In
+//! identifiers, a *name* is a transactional id.
 //!
 //! ```text
 //!   begin, steps          commit or abort                 all markers are acknowledged
@@ -6,17 +9,17 @@
 //!   no record             `Prepare…`: the decision        `Complete…`, with the next write
 //! ```
 //!
-//! A transaction without a record is aborted. Only Kafka's clients record an open one.
+//! A transaction that is not in the log is presumed aborted. Open transactions are logged only for Kafka clients.
 //!
 //! | file | subject |
 //! |---|---|
 //! | [`calls`] | the calls and their replies |
 //! | [`state`], [`log_record`] | a producer with its last transaction; its record |
-//! | [`producers`], [`outcomes`] | all producers with their limits; ended transactions, for repeated requests |
-//! | [`keys`] | the keys of committed requests, which outlast their results |
-//! | [`decisions`] | the pure rules |
-//! | [`machine`] | the rules as the state machine of a coordinator |
-//! | [`fences`] | which replaced nodes may still answer readers |
+//! | [`producers`], [`outcomes`] | all producers with their limits; ended transactions, for retries |
+//! | [`keys`] | the idempotency keys of committed requests, which can outlive their results |
+//! | [`decisions`] | the coordinator's logic, without I/O |
+//! | [`machine`] | the state machine trait of a coordinator |
+//! | [`fences`] | which fenced nodes may still serve readers |
 
 mod calls;
 mod decisions;

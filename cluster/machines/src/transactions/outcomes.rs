@@ -1,4 +1,5 @@
-//! The ended transactions that a client may ask about: long ones, and committed requests with a key.
+//! Remembers the outcomes that clients may still ask for: those of multi-request transactions, and of committed
+//! requests with an idempotency key.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,9 +11,10 @@ use super::calls::Ended;
 use super::keys::{Keys, WINDOW};
 use super::state::age;
 
-/// The memory of one coordinator. Beyond it, the owner with the most loses its oldest outcomes, but no key.
+/// The memory limit for the transaction outcomes that one coordinator remembers for retries. Above it, the oldest
+/// outcomes of the user that has the most are evicted. Their idempotency keys are kept.
 const BYTES_MAX: usize = 8 << 20;
-/// About the memory of an outcome without its results.
+/// The estimated memory of an outcome, excluding its results.
 const OUTCOME_BYTES: usize = 320;
 
 #[derive(Debug, Clone, Default)]
@@ -21,7 +23,8 @@ pub(super) struct Outcomes {
     pub(super) keys: Keys,
     owners: BTreeMap<Option<Principal>, OwnerQueue>,
     bytes: usize,
-    /// The latest begin of a forgotten long transaction, or of one whose records the log may have lost.
+    /// A multi-request transaction that started at or before this time may have committed and been forgotten, so a
+    /// missing outcome does not prove that it was aborted.
     forgotten_until: Timestamp,
 }
 
@@ -34,7 +37,7 @@ struct OwnerQueue {
 #[derive(Debug, Clone, Copy)]
 struct RetainedOutcome {
     id: TransactionId,
-    /// `None` during the replay.
+    /// When the outcome expires; `None` during the replay.
     until: Option<Instant>,
 }
 
@@ -48,14 +51,16 @@ impl Outcomes {
         Some(self.get(brief.id).cloned().unwrap_or(brief))
     }
 
-    /// Whether a commit of this transaction would still be remembered.
+    /// Whether this transaction's outcome would still be remembered if it had committed. If so, a missing outcome
+    /// proves that it did not commit.
     pub(super) fn would_have(&self, id: TransactionId, wall: Timestamp) -> bool {
         let is_recent = age(id.begun_at, wall).max(age(wall, id.begun_at)) < WINDOW;
         !id.is_single_request && is_recent && id.begun_at > self.forgotten_until
     }
 
-    /// Notes the time of a record in the log. Compaction may have removed decisions that are much older, also if this
-    /// node's clock is behind.
+    /// Called for each replayed record. Notes that the outcomes of transactions that started 10 minutes (`WINDOW`) or
+    /// more before the record may be missing, because compaction may have removed them. It uses the record's timestamp
+    /// because this node's clock may be behind.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let window_ms = i64::try_from(WINDOW.as_millis()).unwrap_or(i64::MAX);
         self.note_forgotten(Timestamp::from_millis(written_at.millis().saturating_sub(window_ms)));
@@ -66,7 +71,8 @@ impl Outcomes {
         self.forgotten_until = self.forgotten_until.max(begun_at);
     }
 
-    /// Remembers an outcome, unless nobody can ask for it. `now` is `None` during the replay.
+    /// Remembers how a transaction ended, if it spanned several requests or was committed with an idempotency key.
+    /// `now` is `None` during the log replay.
     pub(super) fn add(&mut self, ended: Ended, now: Option<Instant>) {
         let id = ended.id;
         let key = ended.key.filter(|_| ended.reason.is_none());
@@ -91,7 +97,8 @@ impl Outcomes {
         }
     }
 
-    /// Ends the replay. Another node's clock has given the times, so each outcome gets a whole window.
+    /// Completes the replay. The logged times come from another node's clock, so every outcome is kept for the full
+    /// retry window (10 minutes) from now.
     pub(super) fn begin(&mut self, now: Instant) {
         for remembered in self.owners.values_mut().flat_map(|queue| &mut queue.oldest_first) {
             remembered.until = Some(now + WINDOW);
@@ -109,7 +116,7 @@ impl Outcomes {
         self.owners.retain(|_, queue| !queue.oldest_first.is_empty());
     }
 
-    /// Removes an outcome that has left its queue.
+    /// Forgets an outcome that has been taken off its expiry queue.
     fn forget(&mut self, id: TransactionId) {
         let Some(ended) = self.by_id.remove(&id) else { return };
         self.bytes -= bytes_of(&ended);

@@ -1,4 +1,4 @@
-//! The producers of one coordinator, with their indexes and the limits of their owners.
+//! Stores and indexes one coordinator's transactional producers, and enforces the per-user limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,19 @@ use super::calls::OwnerUsage;
 use super::state::{ENTRY_BYTES, Holder, Producer};
 use crate::coordinator::StateLimit;
 
-/// The memory for the names and the unfinished transactions of one coordinator.
+/// The memory limit for one coordinator's transactional ids and unfinished transactions.
 const BYTES_MAX: usize = 8 << 20;
-/// The unfinished long transactions of one user on one coordinator.
+/// The maximum number of unfinished multi-request transactions per user on one coordinator.
 const LONG_MAX: usize = 100;
 
-/// The producers by their names. A change takes a producer out and inserts it again, which keeps the indexes right.
+/// The producers, by transactional id. To keep the indexes consistent, every change removes the producer and inserts it
+/// again.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Producers {
     by_name: BTreeMap<TransactionalId, Box<Producer>>,
-    /// By the producer of the last transaction.
+    /// The transactional ids, by the producer id and epoch of their last transaction.
     by_producer: BTreeMap<ProducerEpoch, TransactionalId>,
-    /// By the key of the unfinished transaction.
+    /// The transactional ids, by the idempotency key of their unfinished transaction.
     by_key: BTreeMap<i64, TransactionalId>,
     deadlines: BTreeSet<(Instant, TransactionalId)>,
     free_slots: BTreeSet<TransactionalId>,
@@ -30,7 +31,7 @@ pub(super) struct Producers {
     long_transactions: StateLimit<{ usize::MAX }, LONG_MAX>,
 }
 
-/// What a name or an unfinished transaction counts for its owner.
+/// The amount that a transactional id or an unfinished transaction counts against its owner's limits.
 struct Charge<'p> {
     owner: Option<&'p Principal>,
     bytes: usize,
@@ -56,7 +57,7 @@ impl Producers {
         self.by_name.iter().map(|(name, producer)| (name, producer.as_ref()))
     }
 
-    /// The names of the producers for which `is_meant` holds.
+    /// The transactional ids of the producers for which `is_meant` returns true.
     pub(super) fn names(&self, is_meant: impl Fn(&Producer) -> bool) -> Vec<TransactionalId> {
         self.iter().filter(|(_, producer)| is_meant(producer)).map(|(name, _)| name.clone()).collect()
     }
@@ -66,7 +67,7 @@ impl Producers {
         self.by_producer.get(&producer).and_then(|name| Some((name, self.get(name)?)))
     }
 
-    /// The producer whose unfinished transaction has this key.
+    /// The producer whose unfinished transaction has this idempotency key.
     pub(super) fn with_key(&self, key: i64) -> Option<(&TransactionalId, &Producer)> {
         self.by_key.get(&key).and_then(|name| Some((name, self.get(name)?)))
     }
@@ -75,7 +76,8 @@ impl Producers {
         self.deadlines.first()
     }
 
-    /// A slot without an unfinished transaction. Few slots mean few producers in the memory of the partitions.
+    /// Finds an internal transactional id (a slot) with no unfinished transaction. Reusing slots keeps down the number
+    /// of producers that partitions must remember.
     pub(super) fn free_slot(&self, coordinator: PartitionIndex) -> Option<TransactionalId> {
         let names = (self.by_name.len()..).map(|number| TransactionalId::new(&format!("__{coordinator}-{number}")));
         self.free_slots.first().cloned().or_else(|| names.flatten().find(|name| !self.by_name.contains_key(name)))
@@ -124,15 +126,15 @@ impl Producers {
         }
     }
 
-    /// Checks that an owner can hold `bytes` more, and with `is_long` another long transaction.
+    /// Checks that an owner may use `bytes` more memory and, if `is_long` is set, open another multi-request
+    /// transaction.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
     pub(super) fn check_room(&self, owner: Option<&Principal>, bytes: usize, is_long: bool) -> Result<(), Error> {
         let is_shared = owner.is_some();
         if !self.memory.has_room(owner, bytes, is_shared) {
-            let what =
-                if is_shared { "the caller's share of transaction_bytes" } else { "names and open transactions" };
+            let what = if is_shared { "this user's limit on transaction_bytes" } else { "memory for transactions" };
             return Err(Error::Overloaded { what });
         }
         if !self.long_transactions.has_room(owner, is_long.into(), is_shared) {

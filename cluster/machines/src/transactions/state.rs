@@ -17,23 +17,23 @@ use super::calls::{
     WrittenStep,
 };
 
-/// The partitions with records of one transaction. It can have as many groups.
+/// The maximum number of partitions that one transaction writes records to. The same limit applies to its groups.
 pub const PARTITIONS_MAX: usize = 1_000;
-/// The last epoch of a transaction. Its markers need the next one.
+/// The highest producer epoch that a transaction may use, because its markers need the next epoch.
 pub(super) const LAST_EPOCH: i16 = EPOCH_MAX - 1;
-/// About the memory of a name, and of a transaction without partitions.
+/// The estimated memory of a transactional id, or of a transaction excluding its partitions.
 pub(super) const ENTRY_BYTES: usize = 1_024;
-/// About the memory of a partition or a group in a transaction.
+/// The estimated memory of each partition or group in a transaction.
 pub(super) const PARTITION_BYTES: usize = 256;
 
 /// Who uses a transactional id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
-    /// The coordinator lends it to one transaction without a name after the other.
+    /// An internal id that the coordinator lends to transactions that have no transactional id, one at a time.
     Slot,
-    /// The HTTP client that has this epoch.
+    /// An HTTP client holds the transactional id. `epoch` is the number that it received when it claimed the id.
     Http { epoch: i64 },
-    /// The one of Kafka's clients that has the producer's epoch.
+    /// A Kafka client holds the transactional id, and is identified by the current producer id and epoch.
     Kafka,
 }
 
@@ -41,25 +41,27 @@ pub(super) enum Holder {
 #[derive(Debug, Clone)]
 pub(super) struct Producer {
     pub(super) holder: Holder,
-    /// The user that has claimed the name.
+    /// The user that claimed the transactional id.
     pub(super) owner: Option<Principal>,
-    /// The id and epoch of the open transaction, or of the next one.
+    /// The producer id and epoch of the open transaction, or of the next one.
     pub(super) current: ProducerEpoch,
-    /// Whether batches of `current` may exist that the coordinator does not know. The next transaction needs a new id.
+    /// Whether batches that the coordinator does not know about may have been written with `current`. If so, the next
+    /// transaction needs a new producer id.
     pub(super) is_spent: bool,
     pub(super) timeout: Duration,
     pub(super) updated_at: Timestamp,
     pub(super) transaction: Option<Transaction>,
-    /// What one of Kafka's clients has presented to get `current`, until its next transaction. It may ask again.
+    /// The producer id and epoch that a Kafka client presented to obtain `current`. Kept until its next transaction, so
+    /// that the request can be retried.
     pub(super) replaced: Option<ProducerEpoch>,
-    /// It is not recorded.
+    /// The Kafka client's last request in its transaction, used to detect a stale `EndTxn`. Not written to the log.
     pub(super) last_request: Option<LastRequest>,
 }
 
 /// The last request with which one of Kafka's clients has begun or extended a transaction.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LastRequest {
-    /// The number of its connection; `None` if an earlier coordinator has got it.
+    /// The number of the request's connection; `None` if an earlier coordinator received the request.
     pub(super) connection: Option<u64>,
     pub(super) not_after: Instant,
 }
@@ -67,7 +69,7 @@ pub(super) struct LastRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     Open,
-    /// It is decided, and its markers are under way.
+    /// The outcome is decided, and the markers are being written.
     Ending,
     Ended,
 }
@@ -76,29 +78,31 @@ pub(super) enum Phase {
 pub(super) struct Transaction {
     pub(super) id: TransactionId,
     pub(super) owner: Option<Principal>,
-    /// As [`super::calls::Access::scope`].
+    /// A hash of the token scope with which the transaction was started; see [`super::calls::Access::scope`].
     pub(super) scope: Option<i64>,
-    /// That of its last step, until the decision.
+    /// The credential of the transaction's last write request. Cleared when the commit or abort is decided.
     pub(super) credential: Option<Credential>,
     pub(super) phase: Phase,
-    /// `None` after the decision, and during the replay.
+    /// When the transaction times out; `None` once its commit or abort is decided, and during the log replay.
     pub(super) deadline: Option<Instant>,
-    /// When the step that is being written counts as failed. The report of its end may be lost.
+    /// When the write request in progress is considered failed. This deadline is needed because the report of its
+    /// completion can be lost.
     pub(super) step_deadline: Option<Instant>,
-    /// `None` unless it is aborted.
+    /// Why the transaction was aborted; `None` if it was not.
     pub(super) reason: Option<AbortReason>,
-    /// Whether the next transaction has the same epoch, as with Kafka's clients before KIP-890.
+    /// Whether the producer's next transaction reuses this producer epoch, as Kafka clients did before KIP-890.
     pub(super) keeps_epoch: bool,
-    /// The round in which its partitions are sealed, unless one has asked for a pass since. It is not recorded.
+    /// Identifies the current attempt to block late writes before the transaction ends, by revoking its verification
+    /// guards (KIP-890). Cleared when a partition verifies the transaction again. Not written to the log.
     pub(super) revocation_round: Option<u64>,
-    /// Those of `__consumer_offsets` too.
+    /// The partitions that the transaction writes to, including those of `__consumer_offsets`.
     pub(super) partitions: BTreeMap<PartitionRef, Participant>,
     pub(super) groups: BTreeSet<GroupId>,
-    /// The number of the steps that are written.
+    /// The number of write requests (steps) that the transaction has completed.
     pub(super) steps: u32,
-    /// The step that is being written.
+    /// The write request in progress.
     pub(super) writing: Option<Write>,
-    /// The hash and the results of the last step.
+    /// The hash of the last write request. A retry with the same hash gets `results`.
     pub(super) content: i32,
     pub(super) results: String,
     pub(super) durability: Durability,
@@ -138,7 +142,8 @@ impl Producer {
         self.transaction.as_ref().filter(|transaction| transaction.phase == Phase::Open)
     }
 
-    /// Goes on with the next epoch, or with `fresh` if the id is used up.
+    /// Increments the producer epoch. Switches to the producer id and epoch `fresh` instead if the epochs are used up,
+    /// or if batches unknown to the coordinator may have been written with the current id (`is_spent`).
     pub(super) fn raise_epoch(&mut self, fresh: ProducerEpoch) {
         if std::mem::take(&mut self.is_spent) || self.current.epoch >= LAST_EPOCH {
             self.current = fresh;
@@ -147,7 +152,7 @@ impl Producer {
         }
     }
 
-    /// The outcome of its transaction, which is decided.
+    /// The outcome of the producer's transaction, which must already be decided.
     pub(super) fn ended(&self, name: &TransactionalId) -> Option<Ended> {
         let transaction = self.transaction.as_ref()?;
         Some(Ended {
@@ -164,7 +169,7 @@ impl Producer {
         })
     }
 
-    /// `None` for a slot.
+    /// Describes the transactional id. Returns `None` for the coordinator's internal ids.
     pub(super) fn describe_name(&self, name: &TransactionalId) -> Option<NameDescription> {
         let last = self.transaction.as_ref();
         (self.holder != Holder::Slot).then(|| NameDescription {
@@ -195,7 +200,7 @@ impl Producer {
 }
 
 impl Ended {
-    /// A transaction that an earlier coordinator had only in its memory.
+    /// The outcome of a transaction that was lost because an earlier coordinator had it only in memory.
     pub(super) fn lost(id: TransactionId) -> Self {
         Self {
             id,
@@ -277,7 +282,7 @@ impl Transaction {
         ENTRY_BYTES + (self.partitions.len() + self.groups.len()) * PARTITION_BYTES + self.results.len() + next_results
     }
 
-    /// When it is aborted, unless a call comes first.
+    /// When the transaction will be aborted: at its own deadline or the current write request's, whichever is earlier.
     pub(super) fn due(&self) -> Option<Instant> {
         let step_deadline = self.step_deadline.filter(|_| self.writing.is_some());
         self.deadline.map(|deadline| step_deadline.unwrap_or(deadline).min(deadline))
@@ -287,7 +292,7 @@ impl Transaction {
         self.writing.as_ref().is_some_and(|write| write.attempt == attempt)
     }
 
-    /// Whether a step keeps within [`PARTITIONS_MAX`].
+    /// Whether the transaction stays within [`PARTITIONS_MAX`] partitions and groups if `write` is added.
     pub(super) fn has_room_for(&self, write: &Write) -> bool {
         let partitions = self.partitions.keys().chain(write.partitions()).filter(|of| !of.topic.is_internal());
         let groups = self.groups.iter().chain(write.offsets.iter().map(|offsets| &offsets.group));
@@ -322,7 +327,7 @@ impl Transaction {
         self.durability = self.durability.weaker(written.durability);
     }
 
-    /// Drops what only an unfinished transaction needs.
+    /// Marks the transaction as ended, and frees the state that is no longer needed.
     pub(super) fn finish(&mut self, is_visible: bool) {
         self.is_visible = is_visible;
         self.phase = Phase::Ended;

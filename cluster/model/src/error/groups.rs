@@ -1,4 +1,4 @@
-//! Why the coordinator of a group refuses a call. These errors cross to other nodes.
+//! The errors of a group coordinator. They are sent between nodes.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{Assignor, ErrorCode, GroupId, MemberId, Offset, TopicName, TopicPartition};
@@ -7,56 +7,57 @@ use tidegate_types::{Assignor, ErrorCode, GroupId, MemberId, Offset, TopicName, 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberError {
-    /// The group has no such member: it left, or it was silent for too long.
-    #[error("the group has no member '{0}'")]
+    /// The group has no such member: it has left, or its session has timed out.
+    #[error("the group has no member '{0}'; it may have left or timed out, and must join again")]
     Unknown(MemberId),
-    /// The member's epoch is another one: another client has joined with the same name, or the request is old.
-    #[error("the member is at epoch {current}, not at {presented}")]
+    /// The request has the wrong member epoch: another client has joined with the same member id, or the request is
+    /// stale.
+    #[error(
+        "the member is at epoch {current}, not at {presented}: the request is stale, or another client has joined \
+         with the same member id"
+    )]
     Fenced {
-        /// The epoch of the member.
+        /// The current member epoch.
         current: i32,
-        /// The epoch of the request.
+        /// The member epoch that the request carried.
         presented: i32,
     },
-    /// The members of a group have the same assignor.
-    #[error("the group uses the assignor '{}'", .current.name())]
+    /// The member asked for a different assignor than the group uses.
+    #[error("the group uses the assignor '{}'; join with the same assignor", .current.name())]
     InconsistentAssignor {
         /// The assignor of the group.
         current: Assignor,
     },
     /// An active member has the same instance id.
-    #[error("the instance id belongs to the member '{member}', which has not left")]
-    InstanceInUse {
-        /// The member.
-        member: MemberId,
-    },
-    /// The members are Kafka clients whose assignments the coordinator cannot make. Only Kafka's clients get the
-    /// errors below.
-    #[error("the members of the group are Kafka clients that assign by their own rules")]
+    #[error("the instance id belongs to the active member '{member}'; wait until it leaves, or use another id")]
+    InstanceInUse { member: MemberId },
+    /// The members are Kafka clients with a client-side assignor that the coordinator cannot replace. The variants
+    /// after this one are returned only to Kafka clients.
+    #[error("the group's Kafka clients use an assignor that the coordinator cannot replace; use another group")]
     AssignedByClients,
     /// The request has no valid member id.
-    #[error("the request names no member of the group")]
+    #[error("the request has no valid member id")]
     Unnamed,
-    /// A later member has the instance id.
+    /// A newer member has taken over the instance id.
     #[error("another member has taken over the instance id")]
     InstanceFenced,
-    /// The request has another generation than the member.
-    #[error("the member is in another generation")]
+    /// The request's generation differs from the member's.
+    #[error("the request's generation is not the member's current generation; rejoin the group")]
     IllegalGeneration,
-    /// A request for offsets has another epoch than the member.
-    #[error("the member is at another epoch")]
+    /// The member epoch in an offset commit or fetch differs from the member's current epoch.
+    #[error("the request has a stale member epoch; retry with the current epoch")]
     StaleEpoch,
     /// The member has to join again.
     #[error("the group is rebalancing")]
     Rebalancing,
     /// The member shares no protocol with the others.
-    #[error("the members of the group have another protocol")]
+    #[error("the member's protocol type or assignors are incompatible with the rest of the group")]
     InconsistentProtocol,
-    /// A record of the group would be too large.
-    #[error("the group has no room for this metadata")]
+    /// The group's state would no longer fit into a log record.
+    #[error("the member's metadata or assignment would exceed the group's size limit")]
     GroupFull,
     /// The session timeout is out of range.
-    #[error("a session timeout is between 1 second and 30 minutes")]
+    #[error("the session timeout must be between 1 second and 30 minutes")]
     InvalidSessionTimeout,
 }
 
@@ -84,29 +85,25 @@ pub enum CommitError {
     #[error("there is no group '{0}'")]
     GroupNotFound(GroupId),
     /// The group has members, so only they can commit.
-    #[error("the group has members ({members}), and only they can change its offsets")]
-    GroupNotEmpty {
-        /// Their number.
-        members: usize,
-    },
+    #[error("the group has members ({members}), and only they can change its offsets; stop them first")]
+    GroupNotEmpty { members: usize },
     /// Members of the group read the topic, so its offsets cannot be deleted.
-    #[error("members of the group read the topic '{0}'")]
+    #[error("members of the group read the topic '{0}'; stop or unsubscribe them before deleting its offsets")]
     TopicInUse(TopicName),
-    /// The committed offset is another one than expected.
-    #[error("{partition} is at offset {}, not as expected", .current.map_or_else(|| "none".to_owned(), |offset| offset.to_string()))]
+    /// The committed offset differs from the expected offset.
+    #[error(
+        "the conditional commit failed: the committed offset of {partition} is {}, which is not the expected offset",
+        .current.map_or_else(|| "none".to_owned(), |offset| offset.to_string())
+    )]
     OffsetChanged {
-        /// The partition.
         partition: TopicPartition,
         /// The committed offset.
         current: Option<Offset>,
     },
-    /// The member that commits does not have the partition.
-    #[error("the member does not have {partition}")]
-    NotAssigned {
-        /// The partition.
-        partition: TopicPartition,
-    },
-    /// The request is not one of the member that it names.
+    /// The partition is not assigned to the member that commits.
+    #[error("partition {partition} is not assigned to this member")]
+    NotAssigned { partition: TopicPartition },
+    /// The member in the request failed validation.
     #[error(transparent)]
     Member(#[from] MemberError),
 }

@@ -1,4 +1,5 @@
-//! The errors of this crate: one enum, with a variant for each outcome that a caller may want to tell apart.
+//! The error type of broker operations: one enum, with a variant for each failure that a caller may need to
+//! distinguish.
 
 mod groups;
 mod queues;
@@ -13,56 +14,52 @@ pub use self::queues::QueueError;
 pub use self::transactions::{AbortReason, TransactionError};
 use crate::security::{AccessError, CredentialFault};
 
-/// The cursor was changed, or belongs to another reader.
+/// The cursor (the encoded read position) that a client sent was changed, or belongs to another reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the cursor was changed, or belongs to another member or topic")]
+#[error("the cursor is damaged or belongs to another member or topic; send it exactly as it was received")]
 pub struct InvalidCursor;
 
-/// One broken rule of a request: which field, and why.
+/// A validation failure in one field of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// JSON pointer into the request (`/config/retention.ms`).
     pub pointer: String,
     /// Kebab-case name of the rule.
     pub code: &'static str,
-    /// A sentence.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
-/// One thing in which an existing topic or queue is not what `ensure` asked for.
+/// A setting that differs between an existing topic or queue and a create-if-missing request for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     /// JSON pointer into the request.
     pub pointer: String,
-    /// What was asked for.
+    /// The requested value.
     pub wanted: String,
-    /// What there is.
+    /// The existing value.
     pub actual: String,
 }
 
-/// Why an offset has no records.
+/// Why an offset is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RangeReason {
-    /// Before the earliest offset.
+    /// Below the log start offset.
     Trimmed,
     /// After the end of the log.
     Future,
 }
 
-/// A call that the broker could not answer.
+/// Why the broker could not complete a request.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// No such topic.
     #[error("there is no topic '{0}'")]
     TopicNotFound(String),
-    /// No such partition.
-    #[error("topic '{topic}' has no partition {partition}: it has {partitions}, from 0")]
+    #[error("topic '{topic}' has no partition {partition}: it has {partitions}, numbered from 0")]
     PartitionNotFound {
-        /// The topic.
         topic: TopicName,
-        /// What was asked for.
         partition: PartitionIndex,
-        /// How many there are.
+        /// The topic's number of partitions.
         partitions: u32,
     },
     /// The name is taken.
@@ -73,16 +70,11 @@ pub enum Error {
         "topic '{0}' is being restored from a backup; if that was interrupted, run `tidegate backup restore` again"
     )]
     TopicRestoring(TopicName),
-    /// `ensure` found another topic than it asked for.
-    #[error("topic '{topic}' exists and differs in {} of the fields asked for", .differences.len())]
-    TopicDiffers {
-        /// The topic.
-        topic: TopicName,
-        /// In what.
-        differences: Vec<Difference>,
-    },
-    /// Values break rules.
-    #[error("{}", .0.first().map_or("the request breaks a rule", |v| v.detail.as_str()))]
+    /// A create-if-missing request found that the topic exists with different settings.
+    #[error("topic '{topic}' exists and differs in {} of the requested settings", .differences.len())]
+    TopicDiffers { topic: TopicName, differences: Vec<Difference> },
+    /// The request failed validation.
+    #[error("{}", .0.first().map_or("the request is invalid", |v| v.detail.as_str()))]
     Invalid(Vec<Violation>),
     /// A config that does not exist.
     #[error("there is no topic config '{0}'")]
@@ -91,118 +83,117 @@ pub enum Error {
     #[error("there is no cluster config '{0}'")]
     UnknownClusterConfig(String),
     /// The position is outside the log.
-    #[error("offset {requested} is outside the log: it holds {earliest} up to {latest}")]
+    #[error("offset {requested} is outside the log, which starts at {earliest} and ends at {latest}")]
     OffsetOutOfRange {
-        /// What was asked for.
         requested: u64,
-        /// The first offset there is.
+        /// The log start offset.
         earliest: Offset,
         /// The high watermark.
         latest: Offset,
-        /// Which side it is on.
+        /// Whether the offset is before the start of the log or after its end.
         reason: RangeReason,
     },
-    /// The request breaks a rule of the topic, and this partition has no earlier copy of it. Other partitions have one.
-    #[error("it breaks a rule of the topic, and was not written before")]
+    /// A retried produce request no longer passes the topic's validation. Its earlier attempt was written to other
+    /// partitions, but not to this one.
+    #[error("the retried produce request fails the topic's validation, and no earlier attempt wrote these records")]
     NotWritten,
-    /// A client's batch was refused; nothing was written.
+    /// A client's record batch was rejected; nothing was written.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// The key was used for other records; nothing was written.
-    #[error("the Idempotency-Key was used for another request")]
+    /// The idempotency key was already used for different records; nothing was written.
+    #[error("the Idempotency-Key was used for another request; use a new key for different content")]
     IdempotencyKeyReused,
-    /// What comes before in the producer's sequence is missing; nothing was written.
-    #[error("sequence {received} does not come next: {expected} does")]
-    SequenceGap {
-        /// What comes next.
-        expected: i32,
-        /// What came.
-        received: i32,
-    },
-    /// The producer has a later epoch; nothing was written.
-    #[error("the producer is at epoch {current} by now")]
+    /// Earlier sequence numbers of this producer are missing; nothing was written.
+    #[error("expected sequence {expected} but received {received}; send the missing records first")]
+    SequenceGap { expected: i32, received: i32 },
+    /// The request's producer epoch is older than the producer's current epoch; nothing was written.
+    #[error("the producer was fenced: its current epoch is {current}")]
     ProducerFenced {
-        /// That epoch.
+        /// The producer's current epoch.
         current: i64,
     },
-    /// Copies must keep their offsets, but the log ends at another offset; nothing was written.
-    #[error("the partition's log ends at offset {end}, not at {expected}")]
+    /// Copied batches must keep their offsets, but the log ends at a different offset; nothing was written.
+    #[error("cannot append the batches at their offsets: the partition's log ends at offset {end}, not at {expected}")]
     OffsetMismatch {
-        /// Where the copies begin.
+        /// The first offset of the copied batches.
         expected: Offset,
         /// Where the log ends.
         end: Offset,
     },
-    /// A batch names a producer id that was given to nobody, or with a name; nothing was written.
+    /// A batch has a producer id that the cluster never assigned, or that is bound to a producer name; nothing was
+    /// written.
     #[error(
-        "producer id {0} was not given out here: POST /v1/producers gives one, and producers=drop copies batches without"
+        "producer id {0} was not assigned by this cluster, or belongs to a named producer; get one with \
+         POST /v1/producers, or use producers=drop to copy batches without their producer ids"
     )]
     UnknownProducerId(i64),
-    /// No room for more; nothing was written.
-    #[error("{what}: more is under way than there is room for")]
+    /// A resource limit has been reached; nothing was written.
+    #[error("{what}: capacity exceeded; retry later")]
     Overloaded {
-        /// Which bound was met.
+        /// The resource whose limit was reached.
         what: &'static str,
     },
-    /// A node has no open files left for that many partitions, besides those for connections; nothing was created.
-    #[error("node {node} has {have} partitions and takes {most}, so that files stay free for connections")]
+    /// Creating the partitions would leave a node with too few file descriptors for connections; nothing was created.
+    #[error(
+        "node {node} has {have} partitions and allows at most {most}, to keep file descriptors free for connections; \
+         use fewer partitions, or raise the node's open file limit (and limit.partitions, if it is set)"
+    )]
     TooManyPartitions {
-        /// That node.
         node: NodeId,
-        /// How many it has, those included that are being made.
+        /// The node's number of partitions, including those being created.
         have: usize,
-        /// How many it takes ([`tidegate_types::Limits::partitions`]).
+        /// The node's partition limit ([`tidegate_types::Limits::partitions`]).
         most: usize,
     },
     /// Another node leads the partition.
-    #[error("node {leader} leads the partition")]
-    NotLeader {
-        /// That node.
-        leader: NodeId,
-    },
+    #[error("this node is not the leader; node {leader} leads the partition")]
+    NotLeader { leader: NodeId },
     /// Nobody leads the partition, or its leader is not ready; nothing was written.
-    #[error("the partition has no leader ready")]
+    #[error("the partition has no leader that is ready; retry shortly")]
     LeaderUnavailable,
     /// Fewer replicas are in sync than an acknowledgement needs; nothing was written.
     #[error("{in_sync} of the partition's replicas are in sync, and acks=all needs {needed} (min.insync.replicas)")]
     NotEnoughReplicas {
         /// The replicas that are in sync.
         in_sync: usize,
-        /// The minimum.
+        /// The number of in-sync replicas that is required.
         needed: usize,
     },
-    /// The metadata quorum has no leader that this node reaches; nothing was changed.
-    #[error("the cluster has no controller that this node reaches")]
+    /// This node cannot reach a leader of the metadata quorum; nothing was changed.
+    #[error("there is no controller that this node can reach; check that a majority of the voters is up, and retry")]
     NoController,
-    /// No such node.
     #[error("there is no node {0}")]
     NodeNotFound(NodeId),
-    /// No such reassignment.
     #[error("there is no such reassignment")]
     ReassignmentNotFound,
     /// A partition is being moved by the reassignment with this id.
-    #[error("reassignment {0} is moving a partition of the request")]
+    #[error(
+        "reassignment {0} is already moving one of these partitions; wait for it to finish, or cancel it with \
+         DELETE /v1/reassignments/{0}"
+    )]
     ReassignmentInProgress(u64),
     /// The state of the cluster does not allow a change; the text says why.
     #[error("{0}")]
     ClusterChangeRefused(String),
-    /// The node has lost its standing, so its answers might be out of date; nothing was written.
-    #[error("the voters of the cluster do not confirm this node, so it serves no requests")]
+    /// A majority of the metadata voters has not renewed this node's lease in time, so its responses could be stale;
+    /// nothing was written.
+    #[error("this node cannot serve requests, because the voters have not renewed its node lease; try another node")]
     NodeLeaseExpired,
-    /// The partition was chosen for a request with an `Idempotency-Key` before partitions were added. It has written
-    /// nothing, because a retry may have gone to another partition.
-    #[error("partitions were added to the topic while the request was on its way")]
+    /// Partitions were added after the partition for a request with an `Idempotency-Key` was chosen. Nothing was
+    /// written, because a retry may have gone to a different partition.
+    #[error("partitions were added to the topic during the request; retry with the same Idempotency-Key")]
     PartitionsAdded,
     /// The node is stopping; nothing was written.
     #[error("the node is stopping")]
     Draining,
     /// The append was admitted and has not finished in time; it may still happen.
-    #[error("the write did not finish in time; it may still happen")]
+    #[error("the write timed out, but may still complete")]
     WriteTimeout,
-    /// The disk failed, or the leadership ended, while the append or the trim was on its way.
-    #[error("the partition's leader changed or its disk failed during the call; the change may have been made")]
+    /// The disk failed or the leader changed during an append or a deletion of records from the log's start. The
+    /// operation may or may not have taken effect.
+    #[error("the partition's leader changed or its disk failed during the request; the change may have been made")]
     WriteOutcomeUnknown,
-    /// The disk said no.
+    /// A storage operation failed.
     #[error(transparent)]
     Storage(Arc<tidegate_storage::Error>),
     /// A member of a consumer group was refused; nothing was changed.
@@ -211,38 +202,33 @@ pub enum Error {
     /// The offsets of a consumer group were not changed.
     #[error(transparent)]
     Commit(#[from] CommitError),
-    /// A transaction or a condition was refused.
+    /// A transactional request or a conditional append was rejected.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
     /// A call to a queue was refused.
     #[error(transparent)]
     Queue(#[from] QueueError),
-    /// A queue exists with other settings than were asked for.
-    #[error("queue '{queue}' exists and differs in {} of the fields asked for", .differences.len())]
-    QueueDiffers {
-        /// The queue.
-        queue: GroupId,
-        /// In what.
-        differences: Vec<Difference>,
-    },
-    /// The cursor of a member cannot be used.
+    /// A queue exists with different settings than were requested.
+    #[error("queue '{queue}' exists and differs in {} of the requested settings", .differences.len())]
+    QueueDiffers { queue: GroupId, differences: Vec<Difference> },
+    /// The cursor (the encoded read position) that a client sent is damaged or belongs to another reader.
     #[error(transparent)]
     Cursor(#[from] InvalidCursor),
-    /// The caller is refused.
+    /// The request failed authentication, authorization or a quota check.
     #[error(transparent)]
     Access(#[from] AccessError),
     /// The metadata quorum did not decide in time; it may still do so.
-    #[error("the metadata quorum did not answer: {0}")]
+    #[error("a request to the metadata quorum did not complete: {0}")]
     Quorum(String),
-    /// The leader of a partition has refused a call, for a reason without fields.
+    /// An error from a partition's leader, of which only the code and the message were forwarded.
     #[error("{detail}")]
     OnLeader {
         /// The code of the leader's error.
         code: ErrorCode,
-        /// Its text.
+        /// The message of the leader's error.
         detail: String,
     },
-    /// A promise of our own was broken.
+    /// An internal invariant was violated.
     #[error("internal: {0}")]
     Internal(String),
 }
@@ -260,7 +246,8 @@ impl From<CredentialFault> for Error {
 }
 
 impl Error {
-    /// Whether a log has lost bytes for good, on this node or on the one that has answered.
+    /// Whether the error means that a log has permanently lost data, on this node or on the node that returned the
+    /// error.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Storage(error) => error.is_damage() || error.is_missing(),

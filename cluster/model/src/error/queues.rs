@@ -1,9 +1,9 @@
-//! Why a call to a queue is refused. These errors cross to other nodes.
+//! The errors of queue operations. They are sent between nodes.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ErrorCode, GroupId};
 
-/// Why a call to a queue was refused. It has changed nothing.
+/// Why a queue operation was rejected. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueError {
@@ -11,34 +11,34 @@ pub enum QueueError {
     #[error("there is no queue '{0}'")]
     NotFound(GroupId),
     /// The coordinator's metadata lacks the queue.
-    #[error("the coordinator does not know the queue")]
+    #[error("the coordinator does not know the queue, which may have just been created or deleted")]
     Unknown,
-    /// A consumer group was to become a queue.
-    #[error("'{0}' is the name of a consumer group")]
+    /// The name for a queue is already used by a consumer group.
+    #[error("'{0}' is the name of a consumer group; choose another name for the queue")]
     NameOfGroup(GroupId),
-    /// A queue was to become a consumer group.
-    #[error("'{0}' is the name of a queue")]
+    /// The name for a consumer group is already used by a queue.
+    #[error("'{0}' is the name of a queue; choose another name for the consumer group")]
     NameOfQueue(GroupId),
-    /// The receipt is damaged, or belongs to another queue.
-    #[error("the receipt was changed, or belongs to another queue")]
+    /// The receipt, which identifies a delivery to acknowledge, is damaged or belongs to another queue.
+    #[error("the receipt is damaged or belongs to another queue; send it exactly as it was received")]
     InvalidReceipt,
-    /// The lease has ended.
-    #[error("the lease has ended, and the record is delivered again")]
+    /// The worker's lease on the record has ended.
+    #[error("the lease has ended, and the record will be delivered again")]
     LeaseOver,
-    /// The record is under a later lease, or dying.
-    #[error("another worker has got the record, or it becomes a dead letter")]
+    /// The record has been leased again, or is being dead-lettered.
+    #[error("the lease was lost: the record has been delivered again, or is being dead-lettered")]
     LeaseLost,
-    /// The record has ended.
-    #[error("the record is finished already")]
+    /// The queue is done with the record, for example because it was acknowledged or dead-lettered.
+    #[error("the queue has already finished this record, for example because it was acknowledged earlier")]
     Finished,
-    /// An earlier record of the key is open.
-    #[error("an earlier record of the key is still open")]
+    /// An earlier record with the same key is unfinished.
+    #[error("an earlier record with the same key is unfinished; acknowledge that record first")]
     OutOfOrder,
-    /// The record is locked.
-    #[error("an open transaction acknowledges the record")]
+    /// The record is locked by an open transaction that acknowledges it.
+    #[error("the record was acknowledged in an open transaction, and is locked until that transaction ends")]
     InTransaction,
-    /// The part of a snapshot follows none that the coordinator knows.
-    #[error("the transfer of the snapshot was interrupted; start again with part 0")]
+    /// The snapshot part does not continue any transfer that the coordinator knows.
+    #[error("the export or import of the queue's snapshot was interrupted; start again with part 0")]
     SnapshotInterrupted,
     /// The state of the queue does not allow the call; the text says why.
     #[error("{0}")]

@@ -1,4 +1,4 @@
-//! Why a transaction, or a condition on an append, is refused. These errors cross to other nodes.
+//! The errors of transactions and conditional appends. They are sent between nodes.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ErrorCode, Offset};
@@ -7,24 +7,24 @@ use tidegate_types::{ErrorCode, Offset};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AbortReason {
-    /// Its caller has asked for it, or its socket has ended.
+    /// The client requested the abort, or its socket closed.
     Requested,
-    /// Its deadline has passed.
+    /// The transaction timed out.
     Timeout,
-    /// Its name has got a new holder, or has begun another transaction.
+    /// The transactional id was claimed by another client, or was used to start another transaction.
     Fenced,
-    /// One of its steps has failed after the first append.
+    /// One of the transaction's requests failed after its first append.
     StepFailed,
-    /// An administrator has aborted it.
+    /// An administrator aborted the transaction.
     Administrator,
-    /// Its coordinator has moved or restarted.
+    /// The transaction coordinator moved or restarted.
     CoordinatorChanged,
-    /// Its credential was revoked, or its user deleted.
+    /// The client's credential was revoked, or its user was deleted.
     Revoked,
 }
 
 impl AbortReason {
-    /// All reasons. `__transaction_state` has their places in this list, so new ones come last.
+    /// All reasons. `__transaction_state` stores indexes into this list, so new reasons must be added at the end.
     pub const ALL: [Self; 7] = [
         Self::Requested,
         Self::Timeout,
@@ -35,7 +35,7 @@ impl AbortReason {
         Self::Revoked,
     ];
 
-    /// The name for clients and metrics.
+    /// The reason's name in API responses and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Requested => "requested",
@@ -49,42 +49,47 @@ impl AbortReason {
     }
 }
 
-/// Why a call was refused. It has committed nothing.
+/// Why a transactional request was rejected. The request committed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TransactionError {
-    /// The transaction belongs to another caller, or is forgotten.
-    #[error("the caller has no such transaction, or its outcome is forgotten")]
+    /// The transaction belongs to another caller, or the coordinator no longer remembers it.
+    #[error("the caller has no such transaction, or the coordinator no longer remembers its outcome")]
     NotFound,
     /// The transaction is aborted.
     #[error("the transaction is aborted ({})", .0.as_str())]
     Aborted(AbortReason),
     /// The transaction is committed.
-    #[error("the transaction is committed")]
+    #[error("the transaction is already committed")]
     Committed,
-    /// The result depends on an open transaction.
-    #[error("the result depends on another transaction, which is still open")]
+    /// The request conflicts with another transaction that is still open. It can be retried after that transaction
+    /// ends.
+    #[error("the request conflicts with an unfinished transaction, or its own could not be verified or ended; retry")]
     Conflict,
     /// One of Kafka's clients has no open transaction, or has not added the partition to it.
-    #[error("the producer has no open transaction for this request")]
+    #[error("the producer has no open transaction, or has not added the partition to it")]
     NotOpen,
-    /// The end of a transaction may be a late copy of an earlier end, because it has come on an old connection.
-    #[error("the end of a transaction has come on a connection that is older than the transaction")]
+    /// An `EndTxn` arrived on a connection that is older than the transaction, so it may be a delayed duplicate from an
+    /// earlier transaction.
+    #[error("stale EndTxn: it arrived on a connection that was opened before this transaction began")]
     OldConnection,
-    /// A step is neither the next one nor a copy of the last one, or a commit counts other steps.
+    /// A transaction's write requests (steps) are numbered, and this one is neither the next nor a retry of the last.
+    /// Also returned if a commit states the wrong number of steps.
     #[error(
-        "the next step of the transaction is {expected}, not {received}; only an unchanged last step can be repeated"
+        "the request is out of order: the next step of the transaction is {expected}, not {received}; \
+         only an unchanged last step can be repeated"
     )]
     OutOfTurn {
-        /// The number of the steps that are written.
+        /// The expected step number, which is the number of write requests that the transaction has completed.
         expected: u32,
-        /// The number in the request.
+        /// The step number that the request carried.
         received: u32,
     },
-    /// A record stands at or after the expected offset, or the log is shorter.
-    #[error("the partition's records end at offset {records_end}, not at {expected}")]
+    /// A conditional append failed: there is a record at or after the expected offset, or the log ends before that
+    /// offset.
+    #[error("the conditional append failed: the partition's records end at offset {records_end}, not at {expected}")]
     ConditionFailed {
-        /// The offset of the condition.
+        /// The offset that the request expected.
         expected: Offset,
         /// The offset after the last record that is not aborted.
         records_end: Offset,

@@ -1,40 +1,43 @@
-//! What the metadata knows about the logs of a partition's replicas, and which log leads when no in-sync replica has
-//! stayed up.
+//! Chooses a leader from the replicas' log end reports when no in-sync replica has stayed up (unclean recovery,
+//! KIP-966).
 //!
-//! A replica that has restarted may be an older copy of itself, and may not know that. So its word alone does not
-//! count: two replicas that had all acknowledged records report their logs, and the longer one leads
-//! (`docs/decisions/elections-by-election.md`).
+//! A replica that has restarted may have been restored from an older copy without knowing it, so its own report is not
+//! enough. Two replicas that had all acknowledged records report their log ends, and the longer log wins
+//! (`docs/decisions/elections-and-recovery.md`).
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 
-/// The number of sound replicas that an election needs, if so many were in sync.
+/// When a partition's ISR is empty after restarts, the election waits until this many eligible replicas with no known
+/// data loss have reported their log ends. One such report suffices if only one replica is eligible, or if all replicas
+/// have reported.
 const INTACT_REPLICAS_MIN: usize = 2;
 
 /// What the controller knows about the logs of a partition's replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ElectionState {
-    /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas. An election sets
-    /// this, and so does a replica that leaves them.
+    /// Whether the high watermark is held back until the leader confirms its ISR to the controller. Set by an election,
+    /// and when a replica leaves the ISR.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unconfirmed: bool,
-    /// Whether the leader has too few in-sync replicas, and too few eligible ones are online to change that soon.
+    /// Whether the partition has a leader, but its ISR would be below `min.insync.replicas` even if every eligible
+    /// replica that is online and is not known to have lost records rejoined.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_under_min_isr: bool,
-    /// What all in-sync replicas had at the last confirmation.
+    /// The log position that all in-sync replicas had reached when a leader last confirmed its ISR.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch_start: Option<EpochStart>,
-    /// The last epoch whose leader may have lacked acknowledged records.
+    /// The leader epoch of the last unclean election, whose leader may have lacked acknowledged records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unclean_epoch: Option<LeaderEpoch>,
     /// The eligible replicas that may lack acknowledged records.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub loss_risks: BTreeMap<NodeId, LossRisk>,
-    /// The logs of the online replicas, while the partition has no leader. `None` stands for a log that cannot be
-    /// opened.
+    /// The log ends that online replicas have reported while the partition has no leader. `None` means that the log
+    /// cannot be opened.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub reports: BTreeMap<NodeId, Option<LogEnd>>,
 }
@@ -43,11 +46,11 @@ pub struct ElectionState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LossRisk {
-    /// Its process has started again. It knows of no loss.
+    /// The node has restarted, and knows of no loss.
     Restarted,
-    /// Its unsynced records may be gone, or its log has failed.
+    /// The replica may have lost unsynced records, or its log has failed.
     MaybeLost,
-    /// Records that were on its disk are gone.
+    /// The replica has lost records that were on its disk.
     Lost,
 }
 
@@ -62,31 +65,33 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// The tip of the records below `end`. `epochs` has the first offset of each epoch of the log, in order.
+    /// Returns the last leader epoch and the end offset that a log has up to `end`. `epochs` lists the first offset of
+    /// each leader epoch, in order.
     pub fn below(end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
         let epoch = epochs.iter().rev().find(|(_, first)| *first < end).map(|(epoch, _)| *epoch);
         Self { epoch, end: end.get() }
     }
 
-    /// Whether this log is the better one: by its epoch, then by its end. A log whose records are all deleted has only
-    /// an end.
+    /// Whether this log is more up to date than `other`, comparing first the epoch and then the end offset. A log whose
+    /// records have all been deleted has no epoch, so only the end offsets are compared.
     fn is_ahead_of(self, other: Self) -> bool {
         if self.epoch.is_some() && other.epoch.is_some() { self > other } else { self.end > other.end }
     }
 }
 
-/// The log with which a leader began. All its in-sync replicas had it before the high watermark moved.
+/// A leader's log end at its election. All in-sync replicas reach it before the high watermark advances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochStart {
-    /// The epoch of that leader.
     pub leader_epoch: LeaderEpoch,
-    /// The end of its log when it was elected.
+    /// The end of the leader's log when it was elected.
     pub log_end: LogEnd,
 }
 
 impl EpochStart {
-    /// Whether a log has the floor's records. One that ends in an epoch between the two was written by a leader whose
-    /// records did not count: it lacks them, although its epoch is higher.
+    /// Whether a replica whose log ends at `log_end` has all records that this leader had at its election.
+    ///
+    /// Being long enough is not sufficient. If the leader of epoch 7 was elected with a log that ended in epoch 5, a
+    /// log that ends in epoch 6 has diverged, because the records of epoch 6 were discarded.
     fn is_reached_by(self, log_end: LogEnd) -> bool {
         let is_of_history = log_end
             .epoch
@@ -96,28 +101,28 @@ impl EpochStart {
     }
 }
 
-/// The result of weighing the reports.
+/// The result of comparing the log end reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ElectionDecision {
     /// This replica has all acknowledged records.
     Complete(NodeId),
-    /// No replica is known to have them all. This one has the most.
+    /// No replica is known to have all acknowledged records. This replica has the longest log.
     Best(NodeId),
-    /// The reports of these nodes are missing.
+    /// The election must wait until these nodes report where their logs end.
     Awaits(Vec<NodeId>),
-    /// No replica is left that had the records.
+    /// No leader can be chosen, because none of the replicas that had the acknowledged records is left.
     Gone,
 }
 
 impl ElectionState {
-    /// Notes a doubt about a replica, unless a worse one is known.
+    /// Records why a replica may lack acknowledged records, unless a more serious reason is already known.
     pub fn note_risk(&mut self, node: NodeId, risk: LossRisk) {
         let known = self.loss_risks.entry(node).or_insert(risk);
         *known = risk.max(*known);
     }
 
-    /// Decides which replica of a partition without in-sync replicas leads. Among equal logs, the first of `replicas`
-    /// does.
+    /// Chooses the leader of a partition whose ISR is empty. If logs are equally long, the first node in `replicas`
+    /// wins.
     pub fn decide(&self, replicas: &[NodeId], eligible: &[NodeId]) -> ElectionDecision {
         let with_risk = |risk: LossRisk| {
             let reaches_epoch_start = |node: &NodeId| {
@@ -133,8 +138,8 @@ impl ElectionState {
         let intact = with_risk(LossRisk::Restarted);
         let missing: Vec<_> = replicas.iter().copied().filter(|node| !self.reports.contains_key(node)).collect();
 
-        // An unsure log that is longer than the sound ones has all their records. It shows that a sound one is an older
-        // copy.
+        // A `MaybeLost` log that is longer than the intact logs contains all their records, and reveals that a
+        // seemingly intact log is an older copy.
         let is_decided =
             !intact.is_empty() && (intact.len() >= INTACT_REPLICAS_MIN.min(eligible.len()) || missing.is_empty());
         if let Some(best) = self.longest(&[intact, with_risk(LossRisk::MaybeLost)].concat()).filter(|_| is_decided) {
@@ -144,7 +149,8 @@ impl ElectionState {
             return ElectionDecision::Awaits(missing);
         }
 
-        // A power cut or a repair has taken the end of a log. An empty disk or an older copy is a matter for a person.
+        // Elect automatically if a power failure or a repair has removed only the end of a log. An empty disk or an
+        // older copy needs an operator's decision.
         let has_remains = |node: &NodeId| match (self.loss_risks.get(node), self.log_end(*node)) {
             (Some(LossRisk::MaybeLost), Some(_)) => true,
             (Some(LossRisk::Lost), Some(log_end)) => log_end.end > 0,
@@ -155,7 +161,8 @@ impl ElectionState {
             .map_or(ElectionDecision::Gone, ElectionDecision::Best)
     }
 
-    /// The first of the candidates with the longest log; `None` if none has reported one.
+    /// The candidate that has reported the longest log, or the first of them in a tie; `None` if no candidate has
+    /// reported its log end.
     pub fn longest(&self, candidates: &[NodeId]) -> Option<NodeId> {
         let log_ends = candidates.iter().filter_map(|node| Some((*node, self.log_end(*node)?)));
         let longer = |(best, longest): (NodeId, LogEnd), (node, log_end): (NodeId, LogEnd)| {

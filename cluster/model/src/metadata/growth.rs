@@ -1,16 +1,16 @@
-//! The numbers of partitions that a topic had before partitions were added.
+//! Remembers the partition counts that a topic had before partitions were added.
 //!
-//! The number decides where a record goes. So a request with an `Idempotency-Key` is retried with the number of its
-//! first attempt.
+//! The count determines a record's partition, so a retry with an `Idempotency-Key` must use the same count as its first
+//! attempt.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
-/// How much longer than the window of keys a number is kept, in ms. Nodes learn of a change late, and their clocks
-/// differ.
+/// How long a topic's earlier partition count is kept beyond the idempotency window, because nodes learn of a change
+/// late and their clocks differ.
 const MARGIN_MS: i64 = 60_000;
 
-/// The earlier numbers of partitions, oldest first.
+/// A topic's earlier partition counts, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Growth(Vec<EarlierCount>);
@@ -28,20 +28,22 @@ impl EarlierCount {
 }
 
 impl Growth {
-    /// Notes that the topic has had `partitions` until `now`. Forgets the numbers whose keys have expired, but never
-    /// the first.
+    /// Called when partitions are added: remembers that the topic had `partitions` partitions until `now`, so that
+    /// retries can be routed like their first attempt. Forgets counts that are too old for any retry, except the
+    /// topic's original count.
     pub fn note(&mut self, partitions: u32, now: Timestamp, window_ms: i64) {
         let first = self.first();
         self.0.retain(|earlier| Some(earlier.partitions) == first || earlier.is_recent(now, window_ms));
         self.0.push(EarlierCount { partitions, until: now });
     }
 
-    /// The first number; `None` if no partitions were added.
+    /// The topic's original partition count; `None` if no partitions were added.
     pub fn first(&self) -> Option<u32> {
         self.0.first().map(|earlier| earlier.partitions)
     }
 
-    /// The earlier numbers with which keys were written that partitions may still remember.
+    /// The earlier partition counts within the idempotency window. The first attempt of a retried request may have been
+    /// partitioned with any of them.
     pub fn recent(&self, now: Timestamp, window_ms: i64) -> impl Iterator<Item = u32> {
         self.0.iter().filter(move |earlier| earlier.is_recent(now, window_ms)).map(|earlier| earlier.partitions)
     }

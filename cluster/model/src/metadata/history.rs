@@ -1,6 +1,6 @@
-//! What the logs of a topic do not show of their past: removed tombstones, and the logs from which they were restored.
+//! The parts of a topic's history that its logs do not show: removed tombstones, and restores from backups.
 //!
-//! Readers need it to find out whether their position still means what it did (`docs/decisions/changed-history.md`).
+//! Readers use it to check whether their position is still valid (`docs/decisions/cursors-and-streams.md`).
 //! These types are stored in the metadata, so their fields are never renamed.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -9,29 +9,34 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
-/// The names of deleted topics that are remembered.
+/// The number of deleted topics whose last leader epoch is remembered, so that a new topic with the same name can start
+/// above that epoch.
 const RETIRED_NAMES_MAX: usize = 1_000;
 
-/// The past of one topic. Most topics have none.
+/// A topic's restores from backups and its removed tombstones, against which readers' positions are validated. It is
+/// empty for most topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicHistory {
-    /// The leader epoch in which its partitions begin.
+    /// The leader epoch in which the topic's partitions start.
     #[serde(skip_serializing_if = "is_zero")]
     pub first_epoch: LeaderEpoch,
-    /// The id that the topic had in its backup, if it has kept that id.
+    /// For a restored topic, the original topic's id, which clients continue to see. `None` if the topic was not
+    /// restored, or if another topic already had that id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_id: Option<TopicId>,
     /// Whether a restore has begun and not finished.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_restoring: bool,
-    /// The logs from which the topic was restored, the latest first.
+    /// The earlier topics from whose backups this topic was restored, the latest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceLog>,
-    /// The leader epoch of each partition at the end of the restore.
+    /// Each partition's leader epoch when the restore from a backup finished. A cursor from the original topic
+    /// continues in this epoch.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restored_in: Vec<LeaderEpoch>,
-    /// The partitions that lack records.
+    /// For each affected partition, what a reader may have missed: tombstones that compaction has removed, and offset
+    /// ranges that the restored backup lacked.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<PartitionIndex, Removed>,
 }
@@ -40,9 +45,10 @@ fn is_zero(epoch: &LeaderEpoch) -> bool {
     *epoch == LeaderEpoch::ZERO
 }
 
-/// The names of the latest deleted topics, the oldest first.
+/// The names and last leader epochs of recently deleted topics, oldest first.
 ///
-/// Kafka's consumers keep their positions by the name of a topic. They check them only when the leader epoch rises.
+/// Kafka consumers track positions by topic name, and validate them only when the leader epoch rises. A new topic with
+/// the same name must therefore start in a higher epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RetiredNames(VecDeque<RetiredName>);
@@ -70,111 +76,116 @@ impl RetiredNames {
     }
 }
 
-/// The records that a partition lacks between its start and its end, without those that a later record has replaced.
+/// What a reader of one partition may have missed: tombstones that compaction has removed, and offset ranges that the
+/// restored backup lacked. Values that compaction replaced with newer ones are not tracked.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Removed {
     /// The offset after the last tombstone that any replica has removed.
     pub tombstone_horizon: Offset,
-    /// That tombstone; `None` if it was removed before a restore.
+    /// The last removed tombstone; `None` if it was removed before a restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_tombstone: Option<Tombstone>,
-    /// Offsets whose records were deleted before a backup has copied them, ascending.
+    /// The offset ranges that the restored log lacks, because their records were deleted before the backup could copy
+    /// them. In ascending order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub holes: Vec<Range<Offset>>,
 }
 
-/// A tombstone. Tombstones are ordered as they were written, also if their log has lost its end in between.
+/// The position of a tombstone. Positions sort in write order, even across a log truncation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tombstone {
-    /// The leader epoch in which it was written.
+    /// The leader epoch in which the tombstone was written.
     pub epoch: LeaderEpoch,
-    /// Its offset.
     pub offset: Offset,
 }
 
-/// The logs that a topic had between its creation and its deletion.
+/// Describes the logs of a topic that was backed up, so that readers' positions in it can be mapped to the restored
+/// topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceLog {
-    /// The id with which its cursors are sealed.
+    /// The backed-up topic's id, needed to verify the checksums of the cursors that were issued for it.
     pub id: TopicId,
-    /// Its partitions, by index.
+    /// For each partition of the backed-up topic, by index, how much of its log was restored.
     pub partitions: Vec<SourcePartition>,
 }
 
-/// How much of an earlier log the present one has.
+/// How much of a backed-up partition's log the restored log contains.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourcePartition {
-    /// Both logs have the same records below this offset.
+    /// The offset below which the original log and the restored log have the same records.
     pub end: Offset,
-    /// Where the leader epochs of the earlier log have ended, ascending.
+    /// The end offsets of the original log's leader epochs, in ascending order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub epochs: Vec<EpochEnd>,
 }
 
-/// What a reader has got in `epoch` or earlier is still in the log only below `end`.
+/// The end of a leader epoch. Of the records that a reader received in `epoch` or earlier, only those below `end` are
+/// still in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochEnd {
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// The first offset of the later epochs.
+    /// The offset at which this leader epoch ends and the next one starts.
     pub end: Offset,
 }
 
-/// The history of a topic as a backup keeps it.
+/// What a backup stores about a topic's leader epochs, earlier restores and removed tombstones, so that readers'
+/// cursors can still be validated after a restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedHistory {
-    /// The topic's own logs, then those from which it was restored.
+    /// Descriptions of the topic's own logs, followed by those of the topics from which it was restored.
     pub logs: Vec<SourceLog>,
-    /// As [`TopicHistory::removed`].
+    /// Each partition's removed tombstones and missing offset ranges; see [`TopicHistory::removed`].
     pub removed: BTreeMap<PartitionIndex, Removed>,
 }
 
-/// A change of a topic's history.
+/// A metadata change that starts or finishes a topic's restore, or records that compaction removes tombstones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HistoryChange {
-    /// Closes the topic for clients.
+    /// Marks the topic as being restored, which closes it to clients.
     BeginRestore {
-        /// The id in the backup. The topic keeps it unless another topic has it.
+        /// The topic's id in the backup. Clients see the restored topic under this id or, if another topic already uses
+        /// it, under the restored topic's own id.
         saved_id: TopicId,
     },
-    /// Opens the topic again. Changes nothing unless a restore has begun.
+    /// Ends a restore, and opens the topic to clients again. Changes nothing unless a restore has begun.
     FinishRestore(SavedHistory),
-    /// Says that a replica is about to remove tombstones.
+    /// Announces that a replica is about to remove tombstones.
     RemoveTombstones {
-        /// The partition.
         partition: PartitionIndex,
-        /// The last of them.
+        /// The last tombstone to be removed.
         last: Tombstone,
     },
 }
 
 impl TopicHistory {
-    /// The offset after the last removed tombstone or hole.
+    /// The offset from which a reader misses nothing in this partition: all tombstones that compaction has removed, and
+    /// all ranges that a restored backup lacked, are below it.
     pub fn removed_end(&self, partition: PartitionIndex) -> Offset {
         let last_hole = self.holes(partition, Offset::ZERO).last();
         last_hole.map_or(Offset::ZERO, |hole| hole.end).max(self.tombstone_horizon(partition))
     }
 
-    /// As [`Removed::tombstone_horizon`].
+    /// The offset after the last tombstone that compaction has removed; see [`Removed::tombstone_horizon`].
     pub fn tombstone_horizon(&self, partition: PartitionIndex) -> Offset {
         self.removed.get(&partition).map_or(Offset::ZERO, |removed| removed.tombstone_horizon)
     }
 
-    /// The holes of a partition that end after `from`.
+    /// The offset ranges that a partition's backup lacked and that end after `from`.
     pub fn holes(&self, partition: PartitionIndex, from: Offset) -> &[Range<Offset>] {
         let holes = self.removed.get(&partition).map_or(&[][..], |removed| &removed.holes);
         &holes[holes.partition_point(|hole| hole.end <= from)..]
     }
 
-    /// Whether the floor was raised for this tombstone, or for a later one.
+    /// Whether the removal of this tombstone, or of a later one, has already been recorded.
     pub fn covers(&self, partition: PartitionIndex, tombstone: Tombstone) -> bool {
         self.removed.get(&partition).is_some_and(|removed| removed.last_tombstone >= Some(tombstone))
     }
 
-    /// After a log has lost its end, new tombstones can be below the floor. The floor still rises, so that readers
-    /// notice their removal.
+    /// Records that compaction removes the tombstones up to `last`, by raising the tombstone horizon to the offset
+    /// after `last`. After a log truncation, a new tombstone can be below the current horizon. The horizon is then
+    /// raised by 1, so that readers still notice the removal.
     pub fn remove_tombstones(&mut self, partition: PartitionIndex, last: Tombstone) {
         if !self.covers(partition, last) {
             let horizon = last.offset.max(self.tombstone_horizon(partition)).checked_add(1).unwrap_or(Offset::MAX);
@@ -190,8 +201,9 @@ impl TopicHistory {
 }
 
 impl SourcePartition {
-    /// Describes a log by the first offsets of its epochs. Beyond `epochs_max`, the oldest epochs count as one that has
-    /// ended with the first of them. So their readers repeat records, and skip none.
+    /// Describes a log by the first offset of each leader epoch. If there are more than `epochs_max`, the oldest epochs
+    /// are merged into one that ends at the earliest of their ends. Readers from those epochs may then receive records
+    /// twice, but skip none.
     pub fn new(starts: &[(LeaderEpoch, Offset)], end: Offset, epochs_max: usize) -> Self {
         let mut epochs: Vec<EpochEnd> = Vec::new();
         for &(begun, start) in starts.iter().filter(|(begun, _)| *begun > LeaderEpoch::ZERO) {
@@ -207,7 +219,7 @@ impl SourcePartition {
         Self { end, epochs }
     }
 
-    /// Where a reader of the earlier log continues that had reached `next` in `epoch`.
+    /// Where a reader continues in the restored log, after it reached `next` in `epoch` of the original log.
     pub fn resume_at(&self, next: Offset, epoch: LeaderEpoch) -> Offset {
         let ends = self.epochs.iter().filter(|ended| ended.epoch >= epoch).map(|ended| ended.end);
         ends.fold(next.min(self.end), Offset::min)

@@ -29,7 +29,6 @@ use crate::user_limit::user_limit;
 pub struct VersionedImage {
     /// The index of the last entry that was applied.
     pub version: u64,
-    /// The image.
     pub image: Arc<MetadataImage>,
 }
 
@@ -38,7 +37,7 @@ pub struct VersionedImage {
 pub struct MetadataImage {
     /// The id of the cluster. `None` only until the first start has finished.
     pub cluster_id: Option<ClusterId>,
-    /// The secret of the cluster. `None` only until the first start has finished.
+    /// The random key with which the nodes hash producer ids. `None` only until the first start has finished.
     pub secret: Option<ClusterSecret>,
     /// The [cluster version](super::version). 0 only until the first start has finished.
     pub cluster_version: u8,
@@ -54,7 +53,7 @@ pub struct MetadataImage {
     pub reassignments: BTreeMap<u64, Reassignment>,
     /// The latest topics that were deleted, the oldest first. A node that was down removes their directories.
     pub deleted_topics: VecDeque<TopicId>,
-    /// The leader epochs that the names of deleted topics have used.
+    /// The last leader epochs of deleted topics, so that a new topic with the same name can start in a higher epoch.
     pub retired_names: Arc<RetiredNames>,
     /// Nodes by id.
     pub nodes: BTreeMap<NodeId, Node>,
@@ -64,7 +63,7 @@ pub struct MetadataImage {
     pub public_ids: Arc<BTreeMap<TopicId, TopicName>>,
     /// Assigned producer ids, and the names that are bound to them.
     pub producers: Producers,
-    /// The changes of the accounts that the audit topic does not have yet.
+    /// Audit events for account changes that have not been written to the audit topic yet.
     pub audit_outbox: AuditOutbox,
     /// Users, tokens, ACLs and quotas.
     pub accounts: Arc<Accounts>,
@@ -73,13 +72,13 @@ pub struct MetadataImage {
 }
 
 impl MetadataImage {
-    /// An in-sync replica in a rack: the leader if it is there, else the first follower.
+    /// An in-sync replica in `rack`: the leader if it is in that rack, otherwise the first follower that is.
     pub fn replica_in(&self, partition: &PartitionState, rack: &str) -> Option<NodeId> {
         let is_in_rack = |node: &&NodeId| self.nodes.get(node).is_some_and(|node| node.rack.as_deref() == Some(rack));
         partition.leader.iter().chain(&partition.in_sync).find(is_in_rack).copied()
     }
 
-    /// The number of partitions of a topic that is created without one.
+    /// The number of partitions for a new topic that does not specify it.
     pub fn default_partitions(&self) -> u32 {
         self.config.as_ref().map_or(1, cluster_config::partitions)
     }
@@ -89,7 +88,7 @@ impl MetadataImage {
         cluster_config::offsets_retention(self.config.as_ref())
     }
 
-    /// The longest timeout of a transaction.
+    /// The maximum transaction timeout that a client may request.
     pub fn transaction_timeout_max(&self) -> Duration {
         cluster_config::transaction_timeout_max(self.config.as_ref())
     }
@@ -109,7 +108,11 @@ impl MetadataImage {
         ShareConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
     }
 
-    /// The number of queues that an owner has, and the number that it may have now.
+    /// Returns `(used, limit)` for the queues of the user `owner`. Both are weighted: each queue counts as 1, plus 1
+    /// for every 256 partitions that it reads.
+    ///
+    /// The limit is three quarters of what other users have left of `QUEUES_MAX`, or all that is left if `owner` is
+    /// `None`.
     pub fn queue_usage(&self, owner: Option<&Principal>) -> (usize, usize) {
         let own = self.queues.values().filter(|queue| queue.owner.as_ref() == owner);
         let held = own.map(|queue| self.queue_weight(queue)).sum();
@@ -117,13 +120,14 @@ impl MetadataImage {
         (held, if owner.is_some() { user_limit(held, free) } else { held + free })
     }
 
-    /// The number of queues for which a queue counts.
+    /// How much a queue counts against `QUEUES_MAX`: 1, plus 1 for every full 256 partitions that it reads. A queue
+    /// that reads 600 partitions counts as 3.
     pub fn queue_weight(&self, queue: &QueueDefinition) -> usize {
         let topics = queue.settings.topics.iter().filter_map(|name| self.topic(name.as_str()));
         1 + topics.map(|topic| topic.partitions.len()).sum::<usize>() / PARTITIONS_PER_QUEUE
     }
 
-    /// The limit for copying in a reassignment, in bytes per second and receiving node.
+    /// A reassignment's replication throttle for each receiving node, in bytes per second.
     pub fn throttle_of(&self, reassignment: u64) -> Option<u64> {
         let own = self.reassignments.get(&reassignment)?.throttle;
         own.or_else(|| cluster_config::reassignment_throttle(self.config.as_ref()))
@@ -144,7 +148,7 @@ impl MetadataImage {
         self.topics.get(topic).map(|topic| topic.config.value_encoding).unwrap_or_default()
     }
 
-    /// Whether it shares all topics with `other`, so that none was changed in between.
+    /// Whether this image shares all its topics with `other`, which means that no topic changed between the two.
     pub fn has_topics_of(&self, other: &Self) -> bool {
         self.topics.values().map(Arc::as_ptr).eq(other.topics.values().map(Arc::as_ptr))
     }
@@ -185,7 +189,7 @@ impl MetadataImage {
         self.nodes.values().map(|node| node.versions().max).min().unwrap_or(0).max(self.cluster_version)
     }
 
-    /// The [`Node::since`] of a node that is online; `None` for all other nodes.
+    /// The metadata index at which a node came online ([`Node::since`]); `None` if it is not online.
     pub fn online_since(&self, node_id: NodeId) -> Option<u64> {
         self.nodes.get(&node_id).filter(|node| node.state == NodeState::Online).map(|node| node.since)
     }
@@ -194,12 +198,12 @@ impl MetadataImage {
 /// A request to move partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
-    /// The number of its partitions.
+    /// The number of partitions in the reassignment.
     pub partition_count: usize,
-    /// The limit for copying, in bytes per second and receiving node.
+    /// The replication throttle for each receiving node, in bytes per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttle: Option<u64>,
-    /// Whether it was cancelled before all its partitions were moved.
+    /// Whether the reassignment was cancelled before all its partitions were moved.
     #[serde(default)]
     pub is_cancelled: bool,
 }
@@ -215,12 +219,10 @@ pub struct PartitionMove {
     pub target: Vec<NodeId>,
 }
 
-/// A topic.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Topic {
-    /// The id of its logs, which no other topic ever gets, not even a restored one.
+    /// The internal id, which identifies the topic's logs. It is never reused, not even by a restored topic.
     pub id: TopicId,
-    /// The name.
     pub name: TopicName,
     /// The partitions, by index.
     pub partitions: Vec<PartitionState>,
@@ -230,18 +232,20 @@ pub struct Topic {
     pub overrides: BTreeMap<String, String>,
     /// All configs, typed: the topic's own values, else those of the cluster, else the defaults.
     pub config: TopicConfig,
-    /// The time of its creation.
     pub created_at: Timestamp,
-    /// Its earlier numbers of partitions.
+    /// The partition counts that the topic had before partitions were added, so that a retried produce request is
+    /// routed like its first attempt.
     pub growth: Growth,
-    /// What its logs do not show of their past.
+    /// Records which tombstones compaction has removed from this topic, and from which backups the topic was restored.
+    /// A reader's cursor is checked against it, to tell the reader if it has missed deletions or records.
     pub history: Arc<TopicHistory>,
-    /// The user that has created it; `None` without accounts.
+    /// The user that created the topic; `None` if the cluster has no accounts.
     pub owner: Option<Principal>,
 }
 
 impl Topic {
-    /// The id that clients see. A restore keeps it.
+    /// The topic id that clients see. It is the internal `id`, except for a restored topic that has kept the id from
+    /// its backup.
     pub fn public_id(&self) -> TopicId {
         self.history.kept_id.unwrap_or(self.id)
     }
@@ -270,7 +274,7 @@ impl Topic {
 pub struct PartitionState {
     /// The nodes with a copy of the partition, the preferred leader first.
     pub replicas: Vec<NodeId>,
-    /// The replicas that have all acknowledged records.
+    /// The in-sync replicas (ISR), which have all acknowledged records.
     pub in_sync: Vec<NodeId>,
     /// The node that accepts writes; `None` if the partition is offline.
     pub leader: Option<NodeId>,
@@ -283,12 +287,12 @@ pub struct PartitionState {
     pub eligible: Vec<NodeId>,
     /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
     pub moving: Option<Box<PartitionMove>>,
-    /// What is known about the logs of the replicas.
+    /// What the controller knows about the replicas' logs, for electing a leader after restarts.
     pub election: ElectionState,
 }
 
 impl PartitionState {
-    /// The replicas without those that a move is adding.
+    /// The partition's replicas, excluding those that a reassignment in progress is adding.
     pub fn settled_replicas(&self) -> &[NodeId] {
         self.moving.as_ref().map_or(&self.replicas, |moving| &moving.origin)
     }
@@ -298,8 +302,8 @@ impl PartitionState {
         self.moving.as_ref().map_or(&self.replicas, |moving| &moving.target)
     }
 
-    /// The number of in-sync replicas that an acknowledgement needs: `min.insync.replicas` or the majority, and at most
-    /// all replicas.
+    /// The number of in-sync replicas that an `acks=all` write needs: `min.insync.replicas` if it is set, otherwise a
+    /// majority of the replicas (2 of 3). It never exceeds the number of replicas.
     pub fn in_sync_min(&self, config: &TopicConfig) -> usize {
         let replicas = self.settled_replicas().len();
         config.in_sync_min.unwrap_or(replicas / 2 + 1).min(replicas)

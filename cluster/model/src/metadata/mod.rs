@@ -13,7 +13,7 @@
 //! | [`command`] | changes of the metadata: the entries of Raft's log |
 //! | [`election`] | what is known about the logs of replicas that have restarted |
 //! | [`image`], [`node`] | the metadata that brokers read |
-//! | `growth` | the earlier numbers of a topic's partitions |
+//! | `growth` | a topic's earlier partition counts |
 //! | [`history`] | removed tombstones, and the logs from which a topic was restored |
 //! | [`version`] | cluster versions |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |

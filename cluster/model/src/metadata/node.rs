@@ -1,4 +1,4 @@
-//! A registered node.
+//! The metadata of a registered node, and the states that the node moves through.
 //!
 //! ```text
 //!   register ──> fenced ── unfence ──> online ── stop ──> stopping
@@ -16,7 +16,6 @@ use super::version::Versions;
 /// A registered node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// The id of the node.
     pub node_id: NodeId,
     /// The address for clients, `host:port`.
     pub client_address: String,
@@ -30,18 +29,18 @@ pub struct Node {
     pub directory_id: Uuid,
     /// The index of the node's last registration in the metadata log.
     pub broker_epoch: u64,
-    /// The process that has registered.
+    /// Describes the node's latest run: its roles, its release, and whether the previous run stopped cleanly.
     pub process: NodeProcess,
     /// Whether the node may lead partitions and be in sync.
     pub state: NodeState,
-    /// The index of the entry that has last registered, fenced or unfenced the node.
+    /// The index of the metadata entry that last registered, fenced or unfenced the node.
     pub since: u64,
     /// Whether an operator has asked that the node leads no partitions. This outlasts restarts.
     pub is_drained: bool,
 }
 
 impl Node {
-    /// A node that has just registered, without its optional parts. It is fenced.
+    /// Creates the metadata of a newly registered node, which is fenced. Optional fields are left unset.
     pub fn new(
         node_id: NodeId,
         client_address: String,
@@ -64,7 +63,7 @@ impl Node {
         }
     }
 
-    /// What the node is configured to do.
+    /// Whether the node is a broker, a controller or both.
     pub fn roles(&self) -> Roles {
         self.process.roles
     }
@@ -74,7 +73,7 @@ impl Node {
         self.process.versions
     }
 
-    /// Whether the node should get leaders and new replicas.
+    /// Whether the node is online and not drained, and so should be given leaderships and new replicas.
     pub fn is_available(&self) -> bool {
         self.state == NodeState::Online && !self.is_drained
     }
@@ -85,7 +84,6 @@ impl Node {
 pub struct KafkaAddress {
     /// A host name, or an IP address without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 
@@ -103,14 +101,14 @@ pub enum NodeState {
     /// The node may lead partitions and be in sync.
     #[default]
     Online,
-    /// The node is starting, or does not answer.
+    /// The node is starting, or is unresponsive.
     Fenced,
     /// The node is shutting down. It keeps only the partitions that no other in-sync replica can lead.
     Stopping,
 }
 
 impl NodeState {
-    /// The name in the API and in metrics.
+    /// The state's name in the API and in metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Online => "online",
@@ -130,21 +128,21 @@ pub struct Roles {
 }
 
 impl Roles {
-    /// The default.
+    /// Both broker and controller, which is the default.
     pub const BOTH: Self = Self { broker: true, controller: true };
 }
 
-/// One run of a node's program.
+/// One process of a node, from its start to its exit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProcess {
-    /// Random, drawn at each start. A repeated registration of the same process changes nothing.
+    /// A random id, generated at each start. Registering the same process again changes nothing.
     pub id: Uuid,
-    /// The id of the machine's boot, if the system has one.
+    /// The operating system's boot id, if it provides one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_id: Option<String>,
     /// Whether the previous process has synced and closed all logs.
     pub after_clean_stop: bool,
-    /// What the node is configured to do.
+    /// Whether the node is a broker, a controller or both.
     pub roles: Roles,
     /// The cluster versions that the program supports.
     pub versions: Versions,
@@ -153,7 +151,8 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// A process of this program with the default roles, which knows nothing about how the previous one stopped.
+    /// Describes a process of this release that is both broker and controller, with no information about how the
+    /// previous process stopped.
     pub fn new(id: Uuid) -> Self {
         Self {
             id,
@@ -165,15 +164,15 @@ impl NodeProcess {
         }
     }
 
-    /// Whether writes of the `previous` process that were not synced may be lost. A killed process loses none; a
-    /// machine that went down does.
+    /// Whether unsynced writes of the `previous` process may be lost: it did not stop cleanly, and the operating
+    /// system's boot id has changed or is unknown. Killing only the process loses no writes.
     pub fn may_lack_unsynced(&self, previous: Option<&Self>) -> bool {
         !self.after_clean_stop
             && (self.boot_id.is_none() || previous.is_none_or(|previous| previous.boot_id != self.boot_id))
     }
 }
 
-/// "node 2", or "nodes 2, 3".
+/// Formats node ids for a message: "node 2" or "nodes 2, 3".
 pub fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
     let ids: Vec<_> = nodes.into_iter().map(NodeId::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))

@@ -12,8 +12,8 @@ use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
 use crate::user_limit::user_limit;
 
-/// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no
-/// spaces.
+/// A producer name qualified by its owner, as it is stored in the metadata and hashed into a producer id. Each
+/// principal has its own namespace. Producer names contain no spaces.
 pub fn stored_name<'n>(owner: &Principal, name: &'n str) -> Cow<'n, str> {
     if *owner == Principal::ANONYMOUS { name.into() } else { format!("{owner} {name}").into() }
 }
@@ -24,26 +24,25 @@ pub fn owner_and_name(stored: &str) -> (Principal, &str) {
     owned.unwrap_or((Principal::ANONYMOUS, stored))
 }
 
-/// The producer id that a name is bound to.
+/// The producer id and epoch of a registered producer name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
-    /// The id.
     pub producer_id: i64,
-    /// The current epoch of the name. Batches contain its [`epoch_in_batch`].
+    /// The producer's current epoch. Record batches carry its 16-bit form, [`epoch_in_batch`].
     pub epoch: i64,
 }
 
-/// All assigned producer ids and bound names.
+/// The cluster's assigned producer ids and registered producer names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Producers {
     /// How many producer ids the nodes have claimed.
     pub claimed: i64,
-    /// The highest epoch of the names that were unbound. New bindings begin above it, because such a name may be bound
-    /// again.
+    /// The highest epoch of any removed producer name. New names start above it, so that a name that is registered
+    /// again never repeats an epoch.
     pub retired_epoch: i64,
     names: BTreeMap<String, Producer>,
     bound_epochs: BoundEpochs,
-    /// The number of names of each owner.
+    /// The number of producer names that each user has registered.
     counts: BTreeMap<Principal, usize>,
 }
 
@@ -53,12 +52,13 @@ impl Producers {
         self.names.get(name).copied()
     }
 
-    /// All bound names, in alphabetical order.
+    /// All registered producer names, in alphabetical order.
     pub fn iter(&self) -> impl Iterator<Item = (&String, Producer)> {
         self.names.iter().map(|(name, producer)| (name, *producer))
     }
 
-    /// The bound names after `after`, in alphabetical order; with an owner, only its own.
+    /// The registered producer names after `after`, in alphabetical order. If `owner` is set, lists only that user's
+    /// names.
     pub fn list(&self, owner: Option<&Principal>, after: &str) -> impl Iterator<Item = (&String, Producer)> {
         let is_wanted = move |stored: &str| {
             let (its_owner, _) = owner_and_name(stored);
@@ -68,7 +68,7 @@ impl Producers {
         later.filter(move |(name, _)| is_wanted(name)).map(|(name, producer)| (name, *producer))
     }
 
-    /// The number of names of each owner that has any.
+    /// The number of registered producer names for each user that has any.
     pub fn counts(&self) -> &BTreeMap<Principal, usize> {
         &self.counts
     }
@@ -77,19 +77,20 @@ impl Producers {
         self.counts.get(owner).copied().unwrap_or(0)
     }
 
-    /// How many names an owner may have now. Without accounts, it may take all.
+    /// How many producer names a user may currently have. Without accounts, only the cluster's limit applies.
     pub fn limit_of(&self, owner: &Principal) -> usize {
         let held = self.count_of(owner);
         let free = limits::BOUND_PRODUCERS_MAX.saturating_sub(self.names.len());
         if *owner != Principal::ANONYMOUS { user_limit(held, free) } else { held + free }
     }
 
-    /// The epochs of the bound names, by producer id.
+    /// The current epochs of the registered producer names, by producer id.
     pub fn bound_epochs(&self) -> &BoundEpochs {
         &self.bound_epochs
     }
 
-    /// The epoch for the next binding of `name`. It is higher than all epochs that the name has had.
+    /// The epoch that the producer `name` gets when it next registers. It is higher than all epochs that the name has
+    /// had.
     pub fn next_epoch(&self, name: &str) -> i64 {
         let last = self.names.get(name).map_or(self.retired_epoch, |known| known.epoch);
         last.saturating_add(1).max(FIRST_ASSIGNED_EPOCH)
@@ -105,8 +106,8 @@ impl Producers {
         Ok(())
     }
 
-    /// Begins the next epoch of a name, which fences all clients that use an earlier one. After 32,768 epochs the name
-    /// needs another id.
+    /// Registers a producer name in its next epoch, which fences all clients that use an earlier one. After 32,768
+    /// epochs the name needs another producer id.
     pub fn bind(
         &mut self,
         name: &str,
@@ -133,7 +134,7 @@ impl Producers {
         Ok(())
     }
 
-    /// Removes the binding of a name.
+    /// Removes a registered producer name.
     pub fn unbind(
         &mut self,
         name: &str,
@@ -149,7 +150,7 @@ impl Producers {
         Ok(())
     }
 
-    /// Removes all bindings of an owner, and returns their names.
+    /// Removes and returns all producer names that a user has registered.
     pub fn unbind_all(&mut self, owner: &Principal, secret: Option<ClusterSecret>) -> Vec<String> {
         let owned: BTreeMap<_, _> =
             self.list(Some(owner), "").map(|(name, producer)| (name.clone(), producer)).collect();
@@ -182,23 +183,23 @@ impl Producers {
     }
 }
 
-/// The ids that a client may use for a bound name: the assigned id, and the id that is derived from the name, which the
-/// binding fences.
+/// The producer ids under which a registered name can appear in batches: its assigned id, and the hash of the name.
+/// Clients that have not registered use the hash, and are fenced.
 fn ids(name: &str, producer: Producer, secret: Option<ClusterSecret>) -> impl Iterator<Item = i64> {
     secret.map(|secret| secret.id_of_name(name)).into_iter().chain([producer.producer_id])
 }
 
-/// The epochs of bound names, by the producer ids in batches.
+/// The current epochs of the registered producer names, by producer id. Used to fence batches from older epochs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BoundEpochs(BTreeMap<i64, i64>);
 
 impl BoundEpochs {
-    /// Whether a name is bound to this id.
+    /// Whether this producer id belongs to a registered producer name.
     pub fn contains(&self, producer_id: i64) -> bool {
         self.0.contains_key(&producer_id)
     }
 
-    /// The current epoch of the name, if it is later than that of the stamp.
+    /// If a newer epoch has fenced the producer of a batch, returns that epoch.
     pub fn fence(&self, producer: ProducerSequence) -> Option<i64> {
         let is_unbound = matches!(ProducerId::from_i64(producer.id), Some(ProducerId::Named(_)));
         self.0.get(&producer.id).copied().filter(|bound| is_unbound || producer.epoch < epoch_in_batch(*bound))

@@ -12,51 +12,51 @@ use tidegate_types::{GroupId, LeaderEpoch, Offset, Timestamp, TopicId, TopicName
 use crate::security::principal::Principal;
 use crate::security::{Credential, Identity, Method, Scope};
 
-/// The queues of a cluster.
+/// The limit on a cluster's queues. Each queue counts as 1, plus 1 for every 256 partitions that it reads.
 pub const QUEUES_MAX: usize = 4_096;
-/// A queue counts as one more for each so many partitions that it reads, because each takes memory.
+/// A queue counts against `QUEUES_MAX` as 1, plus 1 for each full group of this many partitions that it reads, because
+/// each partition takes memory. With 600 partitions, it counts as 3.
 pub const PARTITIONS_PER_QUEUE: usize = 256;
 
-/// Tells a queue from an earlier one with the same name.
+/// Distinguishes a queue from an earlier one with the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueueId(pub u64);
 
-/// A queue.
+/// A queue's entry in the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueDefinition {
-    /// Its id.
     pub id: QueueId,
-    /// Its name, which ACLs treat as that of a group.
+    /// The queue's name, which ACLs treat as a group name.
     pub name: GroupId,
-    /// The number of its changes.
+    /// Incremented by every change to the definition.
     pub revision: u64,
-    /// The time of its creation.
     pub created_at: Timestamp,
-    /// The user in whose share it counts; `None` without accounts.
+    /// The user whose limit the queue counts against; `None` if the cluster has no accounts.
     pub owner: Option<Principal>,
-    /// Whose rights its dead letters and pushes need; `None` without accounts.
+    /// The identity whose permissions apply to dead-letter writes and pushes; `None` if the cluster has no accounts.
     pub runs_as: Option<RunsAs>,
-    /// Where it begins in each partition that a topic had when it was added. Other partitions begin at offset 0.
+    /// The start position in each partition that existed when its topic was added to the queue. Other partitions are
+    /// read from offset 0.
     pub starts: BTreeMap<TopicId, Vec<Start>>,
-    /// What its owner has chosen.
     pub settings: QueueSettings,
-    /// The keys that sign its pushes, the newest first.
+    /// The keys that sign push requests, newest first.
     pub signing_keys: Vec<SigningKey>,
-    /// The existing topics that it has had for its dead letters. They can have redriven records.
+    /// The queue's former dead-letter topics that still exist. They may contain records that an operator has sent back
+    /// for redelivery.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier_dead_letter_topics: BTreeSet<TopicId>,
 }
 
-/// The caller that has last changed where the records of a queue go.
+/// The identity under which a queue runs: the caller that last changed where the queue sends its records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunsAs {
-    /// The queue acts for as long as this exists, and within its scope.
+    /// The caller's credential. The queue can act only while it exists, and only within its scope.
     pub credential: Credential,
     pub expires_at: Option<Timestamp>,
     pub scope: Option<Scope>,
-    /// The groups that an identity provider has stated.
+    /// The caller's groups according to its identity provider.
     pub groups: Vec<Principal>,
-    /// The address from which it has called.
+    /// The caller's IP address.
     pub host: IpAddr,
 }
 
@@ -69,7 +69,7 @@ impl RunsAs {
 }
 
 impl QueueSettings {
-    /// Whether the node sends its records somewhere: as pushes or as dead letters.
+    /// Whether the queue sends records anywhere: to a push endpoint or to a dead-letter topic.
     pub fn has_destination(&self) -> bool {
         self.push.is_some() || self.dead_letter_topic.is_some()
     }
@@ -80,34 +80,35 @@ impl QueueSettings {
 pub struct Start {
     /// The first offset to read.
     pub offset: Offset,
-    /// The leader epoch in which it was found.
+    /// The leader epoch in which the offset was looked up.
     pub epoch: LeaderEpoch,
 }
 
-/// What the owner of a queue chooses.
+/// The settings that a queue's owner controls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueSettings {
-    /// The topics that it reads. A topic that is created again under its name is read from its beginning.
+    /// The topics that the queue reads. A topic that is deleted and created again is read from the beginning.
     pub topics: BTreeSet<TopicName>,
-    /// A CEL expression that chooses its records. It is fixed at the creation.
+    /// A CEL expression that selects the queue's records. It cannot be changed after the queue is created.
     pub filter: Option<String>,
-    /// The length of a lease, unless a worker asks for another one.
+    /// The default time that a worker has to acknowledge a record before it is delivered again. A worker can override
+    /// it in its receive request.
     pub lease_ms: u32,
-    /// The topic whose first partition gets its dead letters. With `None` they are only counted.
+    /// The topic whose first partition receives the dead letters. If `None`, dead letters are only counted.
     pub dead_letter_topic: Option<TopicName>,
-    /// How it delivers records.
+    /// How the queue delivers records.
     pub rules: QueueRules,
-    /// The endpoint that gets its records.
+    /// The endpoint to which the queue pushes its records.
     pub push: Option<Push>,
 }
 
-/// The order in which records are delivered. It is fixed at the creation.
+/// The order in which records are delivered. It is fixed when the queue is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
     /// Any order.
     None,
-    /// The records of a key one after the other. Records without a key in any order.
+    /// Records with the same key are delivered in order. Records without a key are delivered in any order.
     Key,
     /// The highest priority first.
     Priority,
@@ -117,31 +118,31 @@ pub enum Order {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnExpiry {
-    /// It is only counted.
+    /// The expired record is not delivered or dead-lettered. It is only counted in the queue's statistics.
     Count,
-    /// It becomes a dead letter.
+    /// The record is dead-lettered.
     DeadLetter,
 }
 
-/// How long a record waits after a failure.
+/// How long a record waits after a failed delivery before it is delivered again.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Backoff {
-    /// The time after the first failure.
+    /// The delay after the first failure.
     pub first_ms: u32,
-    /// Each further failure multiplies the time by this.
+    /// The factor by which each further failure multiplies the delay.
     pub factor: f64,
-    /// The longest time. Chance adds up to a fifth.
+    /// The maximum delay. Random jitter adds up to 20 %.
     pub max_ms: u32,
 }
 
-/// JSON has no NaN.
+/// `factor` comes from JSON, so it is never NaN.
 impl Eq for Backoff {}
 
 impl Backoff {
-    /// The default of a queue that pushes. Ten deliveries take more than two days.
+    /// The default backoff of a push queue. Ten delivery attempts span more than two days.
     pub const OF_PUSHES: Self = Self { first_ms: 5_000, factor: 4.0, max_ms: 86_400_000 };
 
-    /// The time after so many failures. `chance` is any number.
+    /// The delay after `failures` failures. `chance` is a random number that determines the jitter.
     pub fn delay_ms(&self, failures: u32, chance: u64) -> u64 {
         let grown = f64::from(self.first_ms) * self.factor.powf(f64::from(failures.saturating_sub(1))).min(f64::MAX);
         #[expect(clippy::cast_possible_truncation, reason = "it is at most max_ms")]
@@ -153,15 +154,14 @@ impl Backoff {
 /// The settings that the state machine of a queue follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRules {
-    /// The order.
     pub order: Order,
-    /// After so many failures, a record becomes a dead letter. `None` tries it for ever.
+    /// A record is dead-lettered after this many failed deliveries. `None` retries forever.
     pub max_deliveries: Option<u32>,
-    /// The time between two deliveries.
+    /// The delay before a failed record is delivered again.
     pub backoff: Backoff,
     /// What happens to expired records.
     pub on_expiry: OnExpiry,
-    /// A paused queue begins no lease.
+    /// Whether delivery to workers is paused.
     pub is_paused: bool,
 }
 
@@ -180,19 +180,18 @@ impl Default for QueueRules {
 /// An endpoint to which a queue sends its records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Push {
-    /// The URL.
     pub url: String,
-    /// The most requests at a time.
+    /// The maximum number of concurrent requests.
     pub concurrency: u32,
-    /// The most records of a request.
+    /// The maximum number of records per request.
     pub max_records: u32,
-    /// The time for one request.
+    /// The timeout of each request.
     pub timeout_ms: u32,
     /// The form of the body.
     pub format: PushFormat,
 }
 
-/// The body of a push.
+/// The body format of the HTTP requests that a queue sends to its webhook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PushFormat {
@@ -202,12 +201,12 @@ pub enum PushFormat {
     Raw,
 }
 
-/// A secret that an endpoint shares with a queue.
+/// The secret with which a queue signs its webhook requests, so that the endpoint can verify them.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SigningKey {
     /// Random bytes.
     pub bytes: [u8; 32],
-    /// When it stops signing; `None` until it is replaced.
+    /// When the key stops being used; `None` until a newer key replaces it.
     pub ends_at: Option<Timestamp>,
 }
 

@@ -21,11 +21,11 @@ pub trait MetadataQuorum: Send + Sync + fmt::Debug {
     /// shows it on this node. Dropping the future does not cancel the command.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>>;
 
-    /// Waits until this node shows all changes that were answered before the call. Returns the index of the last one.
-    /// It writes nothing.
+    /// A read barrier: waits until this node has applied every change that completed before the call, and returns the
+    /// index of the last one. It writes nothing.
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>>;
 
-    /// The metadata on this node, now and after each change.
+    /// Returns a receiver that has this node's current metadata and is notified of each change.
     fn watch(&self) -> watch::Receiver<VersionedImage>;
 
     /// The metadata that this node had stored when it started.
@@ -49,7 +49,7 @@ pub enum QuorumError {
         leader: Option<NodeId>,
     },
     /// The call took too long. A proposed command may still be carried out.
-    #[error("no majority of the voters answered in time")]
+    #[error("no majority of the voters responded in time, or the quorum's leader or members were changing")]
     Timeout,
     /// The node is stopping, or its metadata store has failed. A proposed command may have been carried out.
     #[error("the metadata store has stopped: {0}")]
@@ -86,20 +86,20 @@ pub struct QuorumMembership {
 /// A voter or a learner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumMember {
-    /// The address for its peers; `None` if it accepts no peers.
+    /// The address for other nodes; `None` if the node accepts no peers.
     pub peer_address: Option<String>,
-    /// The id of its metadata store.
+    /// The id of the node's metadata store.
     pub store_id: Uuid,
-    /// The last entry of the log that it is known to have. Only the leader knows this.
+    /// The last log entry that the member is known to have. Only the leader knows this.
     pub matched_index: Option<u64>,
 }
 
-/// The role of this node in the quorum.
+/// This node's Raft role in the metadata quorum, such as leader or follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuorumRole {
     /// The node receives the metadata and does not vote.
     Learner,
-    /// The node votes.
+    /// The node is a voter that follows the leader.
     Follower,
     /// The node has called an election.
     Candidate,
@@ -110,7 +110,7 @@ pub enum QuorumRole {
 }
 
 impl QuorumRole {
-    /// The name in the API.
+    /// The role's name in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Learner => "learner",
@@ -126,19 +126,20 @@ impl QuorumRole {
 /// such entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumMetrics {
-    /// The role of this node.
+    /// This node's Raft role, such as leader or follower.
     pub role: QuorumRole,
-    /// The active controller: a leader that this node has heard from recently, or this node if a majority answers it.
+    /// The active controller: a leader that this node has heard from recently, or this node itself if a majority is
+    /// responding to it.
     pub leader: Option<NodeId>,
     /// The Raft term.
     pub term: u64,
-    /// The last entry of the log.
+    /// The index of the last entry in the metadata log.
     pub last_log_index: Option<u64>,
-    /// The last entry that was applied.
+    /// The index of the last metadata log entry that was applied.
     pub applied_index: Option<u64>,
-    /// The last entry that the newest snapshot contains.
+    /// The index of the last metadata log entry that the newest snapshot contains.
     pub snapshot_index: Option<u64>,
-    /// The last entry that was removed from the log.
+    /// The index of the last entry that was removed from the start of the metadata log.
     pub purged_index: Option<u64>,
     /// The error that has stopped the quorum on this node, if there was one. Only a restart of the node helps.
     pub failure: Option<String>,
@@ -151,7 +152,7 @@ pub struct QuorumProgress {
     pub leader: NodeId,
     /// The Raft term.
     pub term: u64,
-    /// The last entry that the leader has applied.
+    /// The index of the last metadata log entry that the leader has applied.
     pub applied_index: Option<u64>,
     /// The voters and the learners, by id.
     pub members: Vec<MemberProgress>,
@@ -160,20 +161,18 @@ pub struct QuorumProgress {
 /// A [`QuorumMember`] as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberProgress {
-    /// The node.
     pub node_id: NodeId,
-    /// Whether it votes.
     pub is_voter: bool,
-    /// The address for its peers; `None` if it accepts no peers.
+    /// The address for other nodes; `None` if the node accepts no peers.
     pub peer_address: Option<String>,
-    /// The id of its metadata store.
+    /// The id of the node's metadata store.
     pub store_id: Uuid,
-    /// The last entry of the log that it is known to have.
+    /// The last log entry that the member is known to have.
     pub matched_index: Option<u64>,
 }
 
 impl QuorumProgress {
-    /// Combines what the node `leader` knows.
+    /// Builds the progress report from the leader's metrics and membership.
     pub fn new(leader: NodeId, metrics: &QuorumMetrics, membership: QuorumMembership) -> Self {
         let members = membership.members.into_iter().map(|(node_id, member)| MemberProgress {
             node_id,

@@ -1,5 +1,5 @@
-//! The latest changes of nodes, topics and configs that a node has seen, for people who look at the cluster. They are
-//! found by comparing images, and kept in memory.
+//! A list of recent changes to nodes, topics and configs, for operators. Each node builds it by comparing metadata
+//! images, and keeps it only in memory.
 
 use std::collections::VecDeque;
 
@@ -9,12 +9,12 @@ use super::image::{MetadataImage, Node, NodeState, Topic};
 
 const CHANGES_MAX: usize = 100;
 
-/// One change.
+/// A recent change to a node, a topic or the configs, as shown to operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecentChange {
-    /// When this node has seen it.
+    /// When this node saw the change.
     pub at: Timestamp,
-    /// Its name in the API, such as `node-down`. Names never change.
+    /// The kind of change as named in the API, such as `node-down`. These names are stable.
     pub kind: &'static str,
     /// The node that has changed.
     pub node: Option<NodeId>,

@@ -21,37 +21,40 @@ impl ClusterSecret {
         Self(bytes)
     }
 
-    /// Derives a producer id from a producer's name, for names that are not bound to an assigned id.
+    /// Derives a producer id by hashing a producer's name. Used for names that have not been registered with an
+    /// assigned id.
     pub fn id_of_name(&self, name: &str) -> i64 {
         self.derive_id(NAMED_IDS, &[Principal::ANONYMOUS.name().as_bytes(), name.as_bytes()])
     }
 
-    /// Derives a producer id from `fields`: the bit `kind`, and in the bits below it a SipHash-2-4 with the first half
-    /// of the secret. Logs contain these ids, so the hash must never change.
+    /// Derives a producer id from `fields`. The id has the bit `kind` set, and its lower bits are a SipHash-2-4 keyed
+    /// with the first half of the secret. Logs contain these ids, so the hash must never change.
     pub fn derive_id(&self, kind: i64, fields: &[&[u8]]) -> i64 {
         let (halves, _) = self.0.as_chunks::<16>();
         let mut hasher = SipHasher24::new_with_key(&halves[0]);
         hasher.write(&kind.to_le_bytes());
         for field in fields {
-            // With the lengths, different fields never have the same bytes in all.
+            // The length prefix keeps different lists of fields from producing the same input.
             hasher.write(&(field.len() as u64).to_le_bytes());
             hasher.write(field);
         }
         kind | (hasher.finish().cast_signed() & (kind - 1))
     }
 
-    /// A hash of metadata that contains the secret. It can be shown to clients.
+    /// Hashes a metadata snapshot. The snapshot contains the secret, but the hash is safe to show to clients.
     pub fn hash_of_snapshot(&self, snapshot: &[u8]) -> String {
         format!("{:016x}", self.derive_id(1 << 62, &[b"snapshot", snapshot]))
     }
 
-    /// A salt for a user without a password. It cannot be told from a random one.
+    /// A fake password salt for a user without a password. It looks random, so a login attempt does not reveal whether
+    /// the user has one.
     pub fn salt_of(&self, user: &str) -> [u8; 16] {
         let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), user.as_bytes());
         hash.as_ref().first_chunk().copied().unwrap_or_default()
     }
 
-    /// The seed for hashes of request contents.
+    /// The seed for hashing a request's content. The hash tells a retry from a different request with the same
+    /// idempotency key.
     pub fn content_seed(&self) -> u64 {
         let (parts, _) = self.0.as_chunks::<8>();
         u64::from_le_bytes(parts[2])

@@ -1,12 +1,12 @@
-//! The records of a lane that no worker has had, in a few bytes each.
+//! The backlog of a FIFO: its undelivered records, stored in a few bytes each.
 //!
-//! A record is one to three numbers of seven bits in each byte, the lowest first:
+//! Each record is encoded as one to three varints (seven bits per byte, least significant first):
 //!
 //! ```text
 //! zigzag(offset − previous offset) << 2 | has a source << 1 | has an expiry;  source;  expiry in ms
 //! ```
 //!
-//! A record has a source only if the previous record has another one. Before the first come source 0 and offset 0.
+//! The source is stored only if it differs from the previous record's. Encoding starts from source 0 and offset 0.
 
 use std::collections::VecDeque;
 
@@ -18,23 +18,23 @@ use super::terms::{Address, NEVER, SourceIndex};
 const HAS_EXPIRY: u64 = 1;
 const HAS_SOURCE: u64 = 2;
 
-/// A record in a backlog. Its offset is at most [`Offset::MAX`].
+/// A queue record that has not been delivered yet. Its offset is at most [`Offset::MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BacklogEntry {
     pub(super) address: Address,
     pub(super) expires: Timestamp,
 }
 
-/// Records in the order in which they were added.
+/// A compact list of undelivered records, in the order in which they were added.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(into = "Vec<u8>", try_from = "Vec<u8>")]
 pub(super) struct Backlog {
     bytes: VecDeque<u8>,
-    /// The record before the first one.
+    /// The partition and offset relative to which the first record is delta-encoded.
     previous: Address,
     last: Address,
     len: usize,
-    /// Whether a record may have another source than the first one, or a lower offset.
+    /// Whether the records may come from several partitions, or be out of offset order.
     is_mixed: bool,
 }
 
@@ -90,7 +90,8 @@ impl Backlog {
         std::iter::from_fn(move || take(&mut rest, previous).inspect(|record| previous = record.address))
     }
 
-    /// Some addresses, among them the lowest of each source.
+    /// Returns the candidates for the lowest offset in each partition: only the first record if all records come from
+    /// one partition in offset order, and otherwise every record.
     pub(super) fn lowest(&self) -> impl Iterator<Item = Address> {
         self.iter().take(if self.is_mixed { self.len } else { 1 }).map(|record| record.address)
     }
@@ -104,7 +105,7 @@ impl Backlog {
     }
 }
 
-/// The record after `previous`; `None` if the bytes end or are invalid.
+/// Decodes the next entry, which is stored relative to `previous`; `None` if the bytes end or are invalid.
 fn take(bytes: &mut impl Iterator<Item = u8>, previous: Address) -> Option<BacklogEntry> {
     let head = take_number(bytes)?;
     let zigzag = head >> 2;
@@ -155,7 +156,7 @@ impl TryFrom<Vec<u8>> for Backlog {
         let mut rest = bytes.into_iter();
         let mut backlog = Self::default();
         while rest.len() > 0 {
-            backlog.push(take(&mut rest, backlog.last).ok_or("a backlog is damaged")?);
+            backlog.push(take(&mut rest, backlog.last).ok_or("a queue's stored backlog is damaged")?);
         }
         Ok(backlog)
     }

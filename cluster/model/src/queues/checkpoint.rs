@@ -1,18 +1,22 @@
-//! The whole state as events, so that earlier ones can be deleted. A checkpoint needs no format of its own.
+//! Writes a queue's whole state as a sequence of events, so that earlier events can be deleted. Checkpoints therefore
+//! need no format of their own.
 
 use super::backlog::Backlog;
 use super::event::{Event, Events};
 use super::state::State;
 
-/// The records of one event, which take at most 25 bytes each.
+/// The maximum number of queue records that one checkpoint event lists. Each takes at most 25 bytes.
 const EVENT_RECORDS: usize = 16;
-/// The events of one piece. With [`EVENT_RECORDS`] and the limits on texts, a piece stays below 1 MiB.
+/// The maximum number of events in one log record (piece) of a checkpoint. Together with [`EVENT_RECORDS`] and the
+/// limits on strings, this keeps the record below 1 MiB.
 const PIECE_EVENTS: usize = 2_000;
 
 impl State {
-    /// The pieces whose replay gives this state, from an empty one. Lanes may take their turns in another order.
+    /// Returns batches of events that rebuild this state when they are replayed into an empty state. Only the
+    /// round-robin order of the FIFOs may differ.
     ///
-    /// Without its last pieces, a checkpoint is a state with fewer records. The caller has to store where it ends.
+    /// A checkpoint that lacks its last batches looks like a valid state with fewer records, so the caller must record
+    /// where the checkpoint ends.
     pub fn checkpoint(&self) -> impl Iterator<Item = Events> {
         let mut events = self.as_events();
         std::iter::repeat_with(move || Events(events.by_ref().take(PIECE_EVENTS).collect()))

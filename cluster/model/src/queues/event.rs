@@ -1,9 +1,9 @@
-//! The changes of a queue's state, and their bytes: a version, then the events in the format of
-//! [postcard](https://postcard.jamesmunns.com/wire-format).
+//! The events that change a queue's state, and their encoding: a version, followed by the events in the
+//! [postcard](https://postcard.jamesmunns.com/wire-format) format.
 //!
-//! That format stores the places of fields and variants, not their names. So a stored type only ever gets new variants,
-//! at its end. The effect of an event never changes either, and with it the order of timers and the lanes that they
-//! join. The decisions that make events can change without a new version.
+//! Postcard identifies fields and variants by position, not by name, so the only permitted change to a stored type is
+//! to append variants. The effect of an event must never change either, including the order of timers and the FIFOs
+//! that they join. The logic that decides which events to emit can change without a new version.
 
 use std::ops::Range;
 
@@ -17,14 +17,15 @@ const VERSION: u8 = 0;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Event {
-    /// The source gets the next index.
+    /// Adds a partition for the queue to read. It gets the next free index.
     SourceAdded(SourceId),
     Marked {
         source: SourceIndex,
         offsets: Range<Offset>,
         mark: Option<Mark>,
     },
-    /// The marks of the source describe its log in this leader epoch.
+    /// Records the leader epoch in which the queue has read a partition, so that a later log truncation can be
+    /// detected.
     ReadIn {
         source: SourceIndex,
         epoch: LeaderEpoch,
@@ -34,22 +35,23 @@ pub(super) enum Event {
         records: Backlog,
     },
     Delayed(Timer),
-    /// The first timers that are due at a time join their lanes.
+    /// Queues up to `most` delayed records for delivery, earliest first, if they are due at the given time.
     Due {
         at: Timestamp,
         most: usize,
     },
-    /// The first records of a backlog become tried ones, with the next serials.
+    /// Takes the first `count` undelivered records of one delivery list (FIFO), and starts tracking each record's
+    /// leases and failures. The records get consecutive serial numbers.
     Taken {
         fifo: FifoId,
         count: usize,
     },
-    /// The first records of a backlog leave the queue.
+    /// Removes a FIFO's first `count` undelivered records from the queue.
     Dropped {
         fifo: FifoId,
         count: usize,
     },
-    /// Records leave all backlogs and timers.
+    /// Removes the undelivered records, including delayed ones, in an offset range of one partition.
     Removed {
         source: SourceIndex,
         offsets: Range<Offset>,
@@ -80,7 +82,8 @@ pub(super) enum Event {
         address: Address,
         end: End,
     },
-    /// Records without a `Finished` have ended.
+    /// Adds to the queue's counters of finished records. Used for records that left the queue without a `Finished`
+    /// event of their own.
     Counted {
         end: End,
         count: u64,
@@ -89,33 +92,33 @@ pub(super) enum Event {
         source: SourceIndex,
         loss: Loss,
     },
-    /// A checkpoint's numbers for the next lease and the next tried record.
+    /// Restores the counters that number leases and in-flight records. Used in checkpoints.
     Numbered {
         next_lease: u64,
         next_serial: u64,
     },
-    /// The transaction of a producer acknowledges a leased record if it commits. `None` ends that.
+    /// Locks a leased record for a producer's transaction, whose commit acknowledges the record. `None` unlocks it.
     Locked {
         address: Address,
         producer_id: Option<i64>,
     },
 }
 
-/// Changes that are stored together or not at all.
+/// A list of changes to a queue's state that is stored atomically.
 #[derive(Debug, Clone, Default)]
 pub struct Events(pub(super) Vec<Event>);
 
-/// Why stored events cannot be applied. The state is of no use afterwards.
+/// Why stored events cannot be applied. The state is unusable after such an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidEvent {
-    /// A later program has written them.
-    #[error("the events of a queue have the unknown version {0}")]
+    /// A newer release wrote the events.
+    #[error("cannot load the queue's state: its stored events have the unknown version {0}")]
     Version(u8),
-    /// The bytes are no events.
-    #[error("the events of a queue are damaged")]
+    /// The bytes cannot be decoded.
+    #[error("cannot load the queue's state: its stored events are damaged")]
     Damaged,
-    /// They do not follow the earlier events.
-    #[error("an event does not fit the state of its queue: {0}")]
+    /// The events are inconsistent with earlier events.
+    #[error("a stored event is inconsistent with the queue's state: {0}")]
     Unfit(&'static str),
 }
 
@@ -126,12 +129,14 @@ impl Events {
         events.is_empty()
     }
 
-    /// The bytes to store.
+    /// Encodes the events for the coordinator's log.
     pub fn encode(&self) -> Vec<u8> {
         let Self(events) = self;
         postcard::to_extend(events, vec![VERSION]).expect("each list of an event knows its length")
     }
 
+    /// Decodes stored events.
+    ///
     /// # Errors
     /// [`InvalidEvent::Version`], [`InvalidEvent::Damaged`].
     pub fn decode(bytes: &[u8]) -> Result<Self, InvalidEvent> {

@@ -1,7 +1,9 @@
-//! The lanes of a queue, and the turns in which they give their records.
+//! A queue's FIFOs, and the round-robin order in which they deliver records. A FIFO is a list of records that are
+//! delivered in order: those of one key, or those of one priority in one partition.
 //!
-//! A lane has the tried records that it holds, and behind them its backlog. The lane of a key holds all tried records
-//! of the key, so they block it. Other lanes hold only those that are ready.
+//! A FIFO starts with its *in-flight* records (leased, awaiting a retry or being dead-lettered), followed by a backlog
+//! of undelivered records. A per-key FIFO contains all of the key's in-flight records, which therefore block its
+//! backlog. Other FIFOs contain only the in-flight records that are ready for redelivery.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,17 +14,19 @@ use tidegate_types::Offset;
 use super::backlog::{Backlog, BacklogEntry};
 use super::terms::{Address, FifoId, Priority, SourceIndex};
 
-/// The memory of a lane without its backlog, with its turn, in trees that are half full.
+/// The estimated memory of one FIFO with its index entries, excluding its records and assuming half-full B-tree nodes.
 const FIFO_BYTES: usize = 400;
 
-/// A tried record in its lane.
+/// The entry that keeps an in-flight record (leased, awaiting a retry or being dead-lettered) in its place in the
+/// delivery order.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct InFlightEntry {
     pub(super) address: Address,
     pub(super) is_ready: bool,
 }
 
-/// The place of a lane that has a ready record. The lowest turn is next.
+/// The sort key that decides which FIFO delivers next, among those that have a ready record. The lowest rank is served
+/// first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     priority: Reverse<Priority>,
@@ -37,7 +41,7 @@ struct Fifo {
     offer: Option<ReadyRecords>,
 }
 
-/// The ready records of a lane.
+/// The records that a FIFO can deliver now.
 #[derive(Debug, Clone, Copy)]
 struct ReadyRecords {
     rank: Rank,
@@ -47,16 +51,20 @@ struct ReadyRecords {
 
 #[derive(Debug, Default)]
 pub(super) struct Fifos {
-    /// A lane without records is removed.
+    /// The FIFOs that contain records. Empty ones are removed.
     fifos: BTreeMap<FifoId, Fifo>,
-    /// By lane and serial.
+    /// The records at the front of each delivery list (FIFO), ahead of its undelivered records. In a per-key list, they
+    /// are all of the key's records that are leased, awaiting a retry or being dead-lettered. In other lists, they are
+    /// the records that are ready for redelivery. The `u64` is the record's serial number, which gives its order in the
+    /// list.
     held: BTreeMap<(FifoId, u64), InFlightEntry>,
     ranks: BTreeMap<Rank, FifoId>,
     tickets: u64,
     ready: usize,
-    /// The ready records of the highest priority.
+    /// For each partition, the number of ready records with priority 9, the highest. The queue stops reading ahead in a
+    /// partition when this number reaches the partition's part of `QueueLimits::ready`.
     urgent: BTreeMap<SourceIndex, usize>,
-    /// The records in all backlogs, and their memory.
+    /// The number of undelivered records in all FIFOs.
     undelivered: usize,
     backlog_bytes: usize,
 }
@@ -66,7 +74,8 @@ impl Fifos {
         self.ready
     }
 
-    /// The ready records of a source that no unread record can overtake.
+    /// The number of a partition's ready records with priority 9, the highest. Only these count towards the partition's
+    /// read-ahead limit, because an unread record could overtake any lower priority.
     pub(super) fn urgent(&self, source: SourceIndex) -> usize {
         self.urgent.get(&source).copied().unwrap_or(0)
     }
@@ -79,29 +88,32 @@ impl Fifos {
         self.backlog_bytes + self.fifos.len() * FIFO_BYTES
     }
 
-    /// The first turn after `passed`.
+    /// The FIFO that is served next after the one with the sort key `passed`, together with its own sort key. `None`
+    /// for `passed` returns the first FIFO.
     pub(super) fn next_rank(&self, passed: Option<Rank>) -> Option<(Rank, FifoId)> {
         let after = passed.map_or(Bound::Unbounded, Bound::Excluded);
         self.ranks.range((after, Bound::Unbounded)).next().map(|(rank, fifo)| (*rank, *fifo))
     }
 
-    /// The lanes with a ready record.
+    /// The FIFOs that have a ready record, in delivery order.
     pub(super) fn by_rank(&self) -> impl Iterator<Item = FifoId> {
         self.ranks.values().copied()
     }
 
-    /// The next lane of each priority, once for due records and once for others.
+    /// The FIFOs that deliver next at each priority: one for delayed or retried records, and one for other records.
     pub(super) fn first_of_each_priority(&self) -> impl Iterator<Item = FifoId> {
         let next = |(rank, _): &(Rank, FifoId)| self.next_rank(Some(Rank { ticket: u64::MAX, ..*rank }));
         std::iter::successors(self.next_rank(None), next).map(|(_, fifo)| fifo)
     }
 
-    /// The number of records of each lane.
+    /// The number of records in each FIFO.
     pub(super) fn lengths(&self) -> impl Iterator<Item = (FifoId, usize)> {
         self.fifos.iter().map(|(id, fifo)| (*id, fifo.backlog.len() + fifo.held))
     }
 
-    /// The tried records of a lane from a serial on.
+    /// Iterates, in delivery order, over the records of one delivery list (FIFO) that are leased, awaiting a retry or
+    /// being dead-lettered. A list that is not per key has only those that are ready for redelivery. Records whose
+    /// serial number (their order in the list) is below `from` are skipped.
     pub(super) fn held(&self, fifo: FifoId, from: u64) -> impl Iterator<Item = InFlightEntry> {
         self.held.range((fifo, from)..=(fifo, u64::MAX)).map(|(_, held)| *held)
     }
@@ -118,12 +130,15 @@ impl Fifos {
         self.edit(id, |fifo| records.into_iter().for_each(|record| fifo.backlog.push(record)));
     }
 
-    /// Passes the first records of a backlog to `take`. Returns whether it has had so many.
+    /// Removes the first `count` records from a backlog and passes them to `take`. Returns whether the backlog had that
+    /// many.
     pub(super) fn pop(&mut self, id: FifoId, count: usize, take: impl FnMut(BacklogEntry)) -> bool {
         self.edit(id, |fifo| std::iter::from_fn(|| fifo.backlog.pop()).take(count).map(take).count() == count)
     }
 
-    /// Adds, changes or removes a tried record.
+    /// Sets the entry of a record that is leased, awaiting a retry or being dead-lettered, or removes it if `held` is
+    /// `None`. Only a per-key FIFO keeps a record that is not ready, because there it must block the key's later
+    /// records.
     pub(super) fn hold(&mut self, id: FifoId, serial: u64, held: Option<InFlightEntry>) {
         let held = held.filter(|held| held.is_ready || id.is_key());
         let before = match held {
@@ -135,7 +150,7 @@ impl Fifos {
         }
     }
 
-    /// Removes some offsets of a source from all backlogs.
+    /// Removes the undelivered records in an offset range of one partition from all FIFOs.
     pub(super) fn remove(&mut self, source: SourceIndex, offsets: &Range<Offset>) {
         let may_be_removed = |lowest: Address| lowest.source == source && lowest.offset < offsets.end;
         let concerned = self.backlogs().filter(|(_, backlog)| backlog.lowest().any(may_be_removed));
@@ -147,7 +162,8 @@ impl Fifos {
         }
     }
 
-    /// Changes a lane, and keeps its turn and all counts true. A lane that has become shorter goes to the back.
+    /// Changes a FIFO, and updates its place in the delivery order and all counters. A FIFO that has become shorter
+    /// moves to the back of the round-robin order.
     fn edit<T>(&mut self, id: FifoId, change: impl FnOnce(&mut Fifo) -> T) -> T {
         let fifo = self.fifos.entry(id).or_default();
         let length_before = fifo.backlog.len() + fifo.held;

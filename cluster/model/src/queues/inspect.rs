@@ -1,4 +1,4 @@
-//! What an operator sees of the open records. Nothing changes by it.
+//! Read-only queries that show a queue's unfinished records to operators.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,10 +12,11 @@ use tidegate_types::{Offset, Timestamp};
 use super::state::State;
 use super::terms::{Address, FifoId, Mark, SourceIndex, Stage};
 
-/// With more open records, [`State::unfinished`] does not look at each.
+/// Above this number of unfinished records, [`State::unfinished`] does not sort them into exact ranges. It reports
+/// everything from each partition's lowest needed offset as unfinished instead.
 pub const SORTED_RECORDS_MAX: usize = 4 << 20;
 
-/// Where an open record is. [`Counts`](super::Counts) has the meanings.
+/// The state of an unfinished record. See [`Counts`](super::Counts) for the meaning of each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the fields of Counts have them")]
@@ -27,20 +28,18 @@ pub enum RecordState {
     DeadLettering,
 }
 
-/// What a queue knows of an open record.
+/// The delivery state of an unfinished record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenRecord {
-    /// Its address.
     pub address: Address,
-    /// Its state.
     pub state: RecordState,
-    /// How often it has failed.
+    /// The number of failed deliveries.
     pub failures: u32,
-    /// What a worker has said last.
+    /// The last error that a worker reported.
     pub error: Option<Box<str>>,
-    /// The worker that has it.
+    /// The worker that holds the lease.
     pub holder: Option<Box<str>>,
-    /// The end of its delay or backoff.
+    /// When the record's delay or backoff ends.
     pub due: Option<Timestamp>,
 }
 
@@ -51,7 +50,7 @@ impl OpenRecord {
 }
 
 impl State {
-    /// The first records in a state. Ready and timed ones are in the order of their delivery.
+    /// Up to `most` records in the given state. Ready and delayed records are listed in delivery order.
     pub fn records_in(&self, state: RecordState, most: usize) -> Vec<OpenRecord> {
         let in_flight = |address: &Address| self.open_record(*address, false);
         match state {
@@ -81,7 +80,8 @@ impl State {
         self.records_of(FifoId::Key(key))
     }
 
-    /// The first record of each of the keys with the most records, and the number of these records.
+    /// Finds the record keys with the most unfinished records, up to `most` keys. Returns each key's first unfinished
+    /// record and its number of unfinished records.
     pub fn longest_keys(&self, most: usize) -> Vec<(OpenRecord, usize)> {
         let keys = self.fifos.lengths().filter(|(fifo, _)| fifo.is_key());
         let longest = smallest(keys.map(|(fifo, length)| (Reverse(length), fifo)), most).into_iter();
@@ -94,14 +94,15 @@ impl State {
         firsts.map(|record| record.address).collect()
     }
 
-    /// The offsets of a source that have a mark, and whether they are unread.
+    /// The offset ranges of a partition that the queue has read or has yet to read. The flag is true for unread ranges.
     pub fn marks(&self, source: SourceIndex) -> impl Iterator<Item = (Range<Offset>, bool)> {
         let marks = self.sources.get(source.place()).into_iter().flat_map(|source| source.marks.iter());
         marks.map(|(offsets, mark)| (offsets.clone(), *mark == Mark::Unread))
     }
 
-    /// The offsets of each source below its [`State::known_end`] that are open, unread, or dead letters without a
-    /// choice. Each source has up to `most` ranges. If it needs more, the narrowest gaps between them are included.
+    /// The offset ranges that the queue still needs in each partition, below its [`State::known_end`]: unfinished
+    /// records, unread records, and dead letters that await an operator's decision. If a partition has more than `most`
+    /// ranges, the closest ranges are merged.
     pub fn unfinished(&self, most: usize) -> BTreeMap<SourceIndex, Vec<Range<Offset>>> {
         let mut all = BTreeMap::<_, RangeSet<_>>::new();
         for ((source, _), known) in self.sources().zip(&self.sources) {
@@ -161,7 +162,7 @@ fn smallest<T: Ord>(items: impl Iterator<Item = T>, most: usize) -> Vec<T> {
     kept.into_sorted_vec()
 }
 
-/// Joins ascending ranges over their narrowest gaps, until `most` are left.
+/// Merges the closest of the ascending ranges until at most `most` are left.
 fn coarsened(ranges: &[Range<Offset>], most: usize) -> Vec<Range<Offset>> {
     let gaps = ranges.windows(2).map(|pair| (Reverse(pair[1].start.since(pair[0].end)), pair[1].start));
     let mut starts = Vec::from_iter(smallest(gaps, most.saturating_sub(1)).into_iter().map(|(_, start)| start));

@@ -1,15 +1,17 @@
-//! What a node allows one queue.
+//! The limits that a node places on each queue.
 
-/// The bounds of a queue's state. At a bound, scanning or leasing stops. Nothing is dropped.
+/// The limits on the size of a queue's state. At a limit, the queue stops reading or delivering records, but drops
+/// none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueLimits {
-    /// Scanning pauses while about so many records are ready.
+    /// The read-ahead limit: the queue stops reading its topics while about this many records are ready for delivery.
     pub ready: usize,
-    /// The memory of the records that no worker has had. The last scan can exceed it.
+    /// The memory limit for undelivered records. It can be exceeded by one read from the topics.
     pub waiting_bytes: usize,
-    /// The records that are leased.
+    /// The maximum number of leased records.
     pub leased: usize,
-    /// The records that are leased, have failed, or wait for their dead letter. Each takes up to 500 bytes.
+    /// The maximum number of records that are leased, awaiting a retry or being dead-lettered. Each takes up to 500
+    /// bytes.
     pub in_flight: usize,
 }
 

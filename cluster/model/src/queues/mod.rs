@@ -1,4 +1,7 @@
-//! The state of a queue. Records stay in their topics; a queue knows only which of them are still open.
+//! The state of a queue. Records stay in their topics; a queue knows only which of them are still unfinished.
+//!
+//! A *source* is a partition that the queue reads. An *open* record has been scanned but not finished. An *in-flight*
+//! record is leased, awaiting a retry, or being dead-lettered.
 //!
 //! ```text
 //! unread ─scan─> delayed ─due─> blocked ─its key is free─> ready ─receive─> leased ─ack─> (no state)
@@ -12,11 +15,11 @@
 //! | file | subject |
 //! |---|---|
 //! | `inspect`, `snapshot` | what an operator sees; the state in a backup |
-//! | `scan`, `receive`, `settle` | the decisions: what enters, what a worker gets, and what its answer does |
-//! | `queue` | what they share: time, rules, limits, and the events of a step |
+//! | `scan`, `receive`, `settle` | adding records, leasing them to workers, and applying acknowledgements |
+//! | `queue` | the time, rules, limits and unwritten events that these operations share |
 //! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
-//! | `fifos`, `backlog`, `timers` | which record is next; waiting records in a few bytes each; delayed ones |
-//! | `terms`, `limits` | addresses, stages and counts; what a node allows |
+//! | `fifos`, `backlog`, `timers` | which record is next; compact storage of undelivered records; delayed records |
+//! | `terms`, `limits` | addresses, stages and counts; the limits on each queue |
 
 mod backlog;
 mod checkpoint;

@@ -1,4 +1,5 @@
-//! A queue at its coordinator: its state, and what is not stored.
+//! A running queue: its persistent state, together with the lease deadlines and other data that exist only in the
+//! coordinator's memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -11,13 +12,14 @@ use super::state::State;
 use super::terms::{Address, End, Stage};
 use crate::metadata::queue::{Order, QueueRules};
 
-/// The wall clock can jump, so a wait for it is cut into steps.
+/// The wall clock can jump, so a wait for a wall-clock time is split into intervals of at most this length.
 const WALL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The timers, backoffs or leases that one call ends. The rest is due at once.
+/// The maximum number of timers, backoffs or leases that one call expires. If more are due, the next check is scheduled
+/// immediately.
 pub(super) const ENDS_MAX: usize = 10_240;
-/// After so many events, a call visits no further lane.
+/// The number of unwritten state changes at which an operation stops early, so that they fit into one log record.
 const EVENTS_MAX: usize = 100_000;
-/// The most bytes of a worker's name or error.
+/// The maximum length of a worker's name or error message.
 const TEXT_BYTES_MAX: usize = 128;
 
 /// The coordinator's clocks. Leases use the monotonic one, and due times and expiries the wall clock.
@@ -32,15 +34,16 @@ pub struct Now {
 /// A field of [`QueueLimits`] that stalls a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limit {
-    /// No record is scanned.
+    /// Undelivered records fill the memory limit, so no more records are read from the topics.
     WaitingBytes,
-    /// No lease begins.
+    /// Too many records are leased to workers, so no more are delivered.
     Leased,
-    /// No record is scanned, and only records that have been leased before are leased.
+    /// Too many records are leased, awaiting a retry or being dead-lettered, so only redeliveries continue and no more
+    /// records are read.
     InFlight,
 }
 
-/// Decides the calls of one queue. An answer may leave only when the events up to it are stored.
+/// Handles the operations on one queue. A response may be sent only after all events emitted so far have been stored.
 #[derive(Debug)]
 pub struct Queue {
     pub(super) state: State,
@@ -48,17 +51,17 @@ pub struct Queue {
     pub(super) limits: QueueLimits,
     pub now: Now,
     pub(super) deadlines: Deadlines,
-    /// Varies the backoffs.
+    /// The seed for the backoff jitter.
     pub(super) seed: u64,
     events: Vec<Event>,
-    /// The leases before this number come from earlier coordinators.
+    /// The number of this coordinator's first lease. Lower numbers were granted by earlier coordinators.
     first_own_lease: u64,
-    /// The leases that more than one answer has had.
+    /// The leases that were returned in more than one response, because a request was retried.
     repeated: BTreeSet<u64>,
 }
 
 impl Queue {
-    /// Takes a new or a replayed state. Each lease in it stays valid, and runs its full length again.
+    /// Creates a queue from a new or replayed state. Existing leases stay valid, and their timeouts restart.
     pub fn new(state: State, rules: QueueRules, limits: QueueLimits, now: Now, seed: u64) -> Self {
         let leased = Vec::from_iter(state.by_lease.values().copied());
         let mut queue = Self {
@@ -76,27 +79,27 @@ impl Queue {
         queue
     }
 
-    /// The state, with all decisions so far.
+    /// The queue's current state, including changes that have not been stored yet.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Sets the time of the next calls.
+    /// Sets the current time for subsequent calls.
     pub fn set_time(&mut self, now: Now) {
         self.now = now;
     }
 
-    /// Changes the rules of the next calls. The order stays.
+    /// Changes the rules for subsequent calls, except for the delivery order, which is fixed.
     pub fn set_rules(&mut self, rules: QueueRules) {
         self.rules = QueueRules { order: self.rules.order, ..rules };
     }
 
-    /// The changes since the last call of this function.
+    /// Returns the state changes made since the last call, for the caller to store.
     pub fn take_events(&mut self) -> Events {
         Events(std::mem::take(&mut self.events))
     }
 
-    /// The limits that are reached.
+    /// Lists the limits that the queue has reached, each of which stops it from reading or delivering records.
     pub fn stalls(&self) -> impl Iterator<Item = Limit> {
         let limits = [
             (Limit::WaitingBytes, !self.has_waiting_room()),
@@ -106,7 +109,8 @@ impl Queue {
         limits.into_iter().filter_map(|(limit, is_reached)| is_reached.then_some(limit))
     }
 
-    /// When [`Queue::end_leases`] or [`Queue::wake`] has work at the latest, unless another call comes first.
+    /// When [`Queue::end_leases`] or [`Queue::wake`] must next run, to expire leases or release delayed records. Any
+    /// other operation can change this time.
     pub fn next_check(&self) -> Option<Instant> {
         let delay = self.state.first_timer().filter(|_| self.may_end_timers()).map(|timer| timer.due);
         let backoff = self.state.by_due_time.keys().next().map(|(due, _)| *due);
@@ -124,7 +128,9 @@ impl Queue {
         self.repeated.insert(lease);
     }
 
-    /// Whether more than one answer may have had a lease.
+    /// Whether a lease may have been returned in more than one response, because the receive request was retried or an
+    /// earlier coordinator granted the lease. If one response then cannot be sent, the records stay leased, because the
+    /// worker may have received another.
     pub(super) fn is_shared(&self, lease: u64) -> bool {
         lease < self.first_own_lease || self.repeated.contains(&lease)
     }
@@ -141,7 +147,9 @@ impl Queue {
         self.limits.in_flight.saturating_sub(self.state.in_flight.len())
     }
 
-    /// The lane of a key takes more memory than a timer. But a full queue has to be able to drain.
+    /// Whether delayed records that are due may be queued for delivery now. In a queue that is ordered by key, this
+    /// takes extra memory, so they stay delayed while the memory limit is reached and at least `QueueLimits::ready`
+    /// other records are ready.
     pub(super) fn may_end_timers(&self) -> bool {
         self.rules.order != Order::Key || self.has_waiting_room() || self.state.fifos.ready() < self.limits.ready
     }
@@ -157,7 +165,8 @@ impl Queue {
         self.events.push(event);
     }
 
-    /// Whether the events so far leave room for more in one stored record.
+    /// Whether fewer than `EVENTS_MAX` state changes are unwritten, so that the current operation may make more. All
+    /// unwritten changes must fit into one log record.
     pub(super) fn may_emit_more(&self) -> bool {
         self.events.len() < EVENTS_MAX
     }
@@ -168,7 +177,8 @@ impl Queue {
         }
     }
 
-    /// Lets the lease of a record run from now on, if it has one. A lease does not run during a transaction.
+    /// Restarts a record's lease timeout, if it is leased. The timeout is suspended while a transaction locks the
+    /// record.
     pub(super) fn renew(&mut self, address: Address) {
         if let Some(in_flight) = self.state.in_flight.get(&address)
             && let Stage::Leased { length_ms } = in_flight.stage
@@ -182,12 +192,12 @@ impl Queue {
     }
 }
 
-/// The start of a text from outside, as it is stored.
+/// Truncates a client-supplied string to the length that is stored.
 pub fn shortened(text: &str) -> Box<str> {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into()
 }
 
-/// The end of a record's lease. Of the records of one key, the first one ends first.
+/// When a record's lease expires. Among records with the same key, the first record expires first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Deadline {
     pub(super) at: Instant,

@@ -1,4 +1,4 @@
-//! Which records a worker gets.
+//! Chooses the records that a worker receives, and leases them to it.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
@@ -9,53 +9,53 @@ use super::settle::Receipt;
 use super::terms::{Address, DeadReason, End, FifoId, InFlight, Lease, SourceIndex, Stage};
 use crate::metadata::queue::OnExpiry;
 
-/// After so many leases have run out, a record is delivered alone. If it kills its workers, it takes no other record
-/// to the dead letters.
+/// After this many expired leases, a record is delivered in a lease of its own. This keeps a poison message that
+/// crashes its workers from sending the rest of its batch to the dead-letter topic.
 const TIMEOUTS_BEFORE_ISOLATION: u32 = 2;
-/// The timers that join their lanes between two looks at the memory.
+/// How many delayed records that have become due are queued for delivery between two checks of the memory limit.
 const TIMERS_AT_ONCE: usize = 256;
 
-/// A worker's request.
+/// A worker's request for records.
 #[derive(Debug, Clone, Copy)]
 pub struct Receive<'a> {
     /// The worker's name.
     pub holder: &'a str,
-    /// The hash of the caller and its `Idempotency-Key`.
+    /// The hash of the caller and its `Idempotency-Key`, so that a retry receives the same records.
     pub request: Option<u128>,
-    /// The most records.
     pub max_records: usize,
-    /// The most records of one key.
+    /// The maximum number of records with the same key.
     pub per_key: usize,
-    /// The length of the lease.
+    /// How long the worker has to acknowledge the records.
     pub lease_ms: u32,
-    /// Whether each record that has failed is delivered alone. A push fails or succeeds as a whole.
+    /// Whether every record that has failed before is delivered alone. Webhook pushes need this, because a push request
+    /// succeeds or fails as a whole.
     pub isolates_failures: bool,
 }
 
-/// A record that a worker has got.
+/// A record that has been leased to a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// What the worker answers with.
+    /// The receipt that the worker sends back to acknowledge the record.
     pub receipt: Receipt,
-    /// One more than the record's failures.
+    /// The delivery number: the record's failures plus one.
     pub number: u32,
 }
 
-/// The records of one lease. Those of a key are in their order.
+/// The records that one request leases to a worker. Records with the same key are in order.
 pub type Grant = Vec<Delivery>;
 
-/// What one lane gives.
+/// The records selected from one FIFO.
 #[derive(Debug, Default)]
 struct Selection {
     in_flight: Vec<Address>,
     undelivered: Vec<Address>,
-    /// Whether the lease takes no further record.
+    /// Whether no more records may be added to the lease.
     is_last: bool,
 }
 
 impl Queue {
-    /// Leases ready records of the sources that `may_use` allows. A repeated request gets the records that are still
-    /// under its lease, which then runs its full length again.
+    /// Leases ready records from the source partitions that `may_use` allows. A retry of a request returns the records
+    /// that are still under its lease, and restarts the lease timeout.
     pub fn receive(&mut self, request: Receive<'_>, may_use: impl Fn(SourceIndex) -> bool) -> Grant {
         if let Some(&number) = request.request.and_then(|request| self.state.lease_of_request.get(&request)) {
             self.note_repeated(number);
@@ -97,7 +97,7 @@ impl Queue {
         self.grant(number)
     }
 
-    /// Makes records ready whose due time or backoff has come, the earliest first.
+    /// Makes delayed records ready when their due time or backoff has passed, earliest first.
     pub fn wake(&mut self) {
         let wall = self.now.wall;
         let failed = self.state.by_due_time.range(..=(wall, u64::MAX)).take(ENDS_MAX);
@@ -113,7 +113,8 @@ impl Queue {
         }
     }
 
-    /// Ends the expired records that are next in their lanes. A queue without workers drains this way.
+    /// Drops or dead-letters the expired records at the front of each FIFO, so that records expire even if the queue
+    /// has no workers.
     pub fn expire_records(&mut self) {
         let mut passed = None;
         while let Some((rank, fifo)) = self.state.fifos.next_rank(passed).filter(|_| self.may_emit_more()) {
@@ -122,7 +123,9 @@ impl Queue {
         }
     }
 
-    /// A key that gets stuck keeps all its tried records, so these may take only half of the room.
+    /// How many records with the same key may be leased at once: normally `request.per_key`, but only 1 once the queue
+    /// has used half of `QueueLimits::in_flight`. If a key's first record keeps failing, the records that were leased
+    /// with it keep counting against that limit.
     fn per_key(&self, request: Receive<'_>) -> usize {
         if self.in_flight_room() > self.limits.in_flight / 2 { request.per_key } else { 1 }
     }
@@ -135,7 +138,7 @@ impl Queue {
         self.state.leased(lease).map(delivery).collect()
     }
 
-    /// Up to `most` records from the front of a lane. No record is passed over.
+    /// Selects up to `most` consecutive records from the front of a FIFO.
     fn pick(
         &self,
         fifo: FifoId,
@@ -174,7 +177,7 @@ impl Queue {
         expires <= self.now.wall
     }
 
-    /// Ends the expired records at the front of a lane.
+    /// Drops or dead-letters the expired records at the front of a FIFO.
     fn expire_front(&mut self, fifo: FifoId) {
         while self.may_emit_more() {
             let first = self.state.fifos.held(fifo, 0).next();
@@ -188,7 +191,7 @@ impl Queue {
         }
     }
 
-    /// Returns whether the backlog has become shorter.
+    /// Removes the expired records from the front of a FIFO's undelivered records. Returns whether it removed any.
     fn expire_undelivered(&mut self, fifo: FifoId) -> bool {
         let mut expired = self.state.fifos.backlog(fifo).take_while(|record| self.has_expired(record.expires));
         let Some(first) = expired.next() else { return false };

@@ -1,4 +1,5 @@
-//! How records enter a queue, and what a change of their log does.
+//! Adds scanned records to a queue, and handles seeks, redrives, and the trimming, truncation or deletion of source
+//! partitions.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -18,38 +19,37 @@ use super::terms::{
 use crate::error::QueueError;
 use crate::metadata::queue::Order;
 
-/// Each source may have a hundredth of the ready records, also if there are more sources.
+/// A queue's read-ahead limit is divided evenly among its partitions, but by at most this number. With 10 partitions
+/// each may use a tenth of the limit; with 500, each may still use a hundredth.
 const READY_DIVISOR_MAX: usize = 100;
-/// The ranges of dead letters that have been chosen one by one.
+/// The maximum number of separate offset ranges in which a queue remembers the dead letters that an operator has sent
+/// back for redelivery or discarded. A request that needs more is rejected.
 const CHOSEN_RANGES_MAX: usize = 10_000;
 
-/// A committed record that the queue's filter has chosen.
+/// A committed record that matches the queue's filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScannedRecord {
-    /// Its offset.
     pub offset: Offset,
-    /// The hash of its topic and key. A dead letter has that of its original.
+    /// The hash of the record's topic and key. A dead letter uses the original record's hash.
     pub key: Option<NonZeroU64>,
-    /// Its priority.
     pub priority: Priority,
-    /// It is not delivered before this time.
+    /// The record is not delivered before this time.
     pub due: Option<Timestamp>,
-    /// It is not delivered from this time on.
+    /// The record is not delivered at or after this time.
     pub expires: Option<Timestamp>,
-    /// Why it becomes a dead letter without a delivery.
+    /// If set, the record is dead-lettered for this reason without being delivered.
     pub dead_reason: Option<DeadReason>,
 }
 
-/// What was read from a source.
+/// The result of reading a range of offsets from one of a queue's partitions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Scan {
-    /// The source.
     pub source: SourceIndex,
     /// The offsets that were read.
     pub offsets: Range<Offset>,
     /// The leader epoch of the log.
     pub epoch: LeaderEpoch,
-    /// The records among them, ascending.
+    /// The matching records within `offsets`, in ascending order.
     pub records: Vec<ScannedRecord>,
 }
 
@@ -57,34 +57,40 @@ pub struct Scan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeadLetterChoice {
-    /// They are delivered again.
+    /// Deliver the records again.
     Redrive,
-    /// They are not.
+    /// Never deliver the records again.
     Discard,
 }
 
-/// Why a call has changed nothing.
+/// Why an operation on the queue's state was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The index is unknown, or the call is for the other kind of source.
-    #[error("the queue has no such source")]
+    /// The queue does not read this partition, or the operation does not apply to its kind (ordinary or dead-letter).
+    #[error("the queue has no source partition to which this operation applies")]
     UnknownSource,
-    /// A seek, a trim or another scan has come first.
-    #[error("the scan does not begin at the first unread offset")]
+    /// The records that were read are out of date, because a seek, a log deletion or another read has moved the queue's
+    /// position.
+    #[error("cannot add the records to the queue: the read does not begin at the queue's first unread offset")]
     StaleScan,
-    /// Its records are not ascending, or not within its offsets.
-    #[error("the scan has a record in the wrong place")]
+    /// The scan's records are out of order, or outside its offset range.
+    #[error("cannot add the records to the queue: one is out of order or outside the offset range that was read")]
     InvalidScan,
-    /// The limit is 10,000 ranges.
-    #[error("too many dead letters have been chosen one by one; choose all before an offset")]
+    /// The redriven or discarded dead letters would form more than 10,000 separate offset ranges.
+    #[error(
+        "too many dead letters were redriven or discarded individually; select all before an offset instead, as with \
+         `tidegate queue redrive --before`"
+    )]
     TooManyRanges,
-    /// No queue has exported it.
-    #[error("the snapshot is damaged, too large, or of another version")]
+    /// The snapshot is not a valid export of a queue.
+    #[error("cannot import the queue's state: the snapshot is damaged, too large, or of another version")]
     InvalidSnapshot,
 }
 
 impl Queue {
-    /// Adds a partition, unless the queue has it already. It is read from `start` on, which was found in `epoch`.
+    /// Makes the queue read a partition from `start` on, and returns the partition's index within the queue. A
+    /// partition that the queue already reads keeps its position. `epoch` is the leader epoch in which `start` was
+    /// looked up.
     pub fn add_source(&mut self, id: SourceId, start: Offset, epoch: LeaderEpoch) -> SourceIndex {
         let known = self.state.sources().find(|(_, known)| *known == id);
         if let Some((source, _)) = known {
@@ -97,26 +103,28 @@ impl Queue {
         source
     }
 
-    /// The offsets that the next scan of a source should read; `None` while the queue needs no more of its records.
-    /// Records behind another one of their key are not ready, so a stuck key does not stop the scans.
+    /// The offsets to read next from a partition; `None` if none are unread, if the queue is at its memory or in-flight
+    /// limit, or if the partition's ready records fill its part of `QueueLimits::ready`. Records that wait for an
+    /// earlier record with the same key do not count as ready, so a stuck key does not stop the reading.
     pub fn wanted(&self, source: SourceIndex) -> Option<Range<Offset>> {
         let per_source = self.limits.ready.div_ceil(self.state.sources.len().clamp(1, READY_DIVISOR_MAX));
         let has_room = self.has_room() && self.state.fifos.urgent(source) < per_source;
         self.state.unread(source).filter(|_| has_room)
     }
 
-    /// Whether the queue as a whole may read more records.
+    /// Whether the queue may read more records from its topics: it is below both `QueueLimits::waiting_bytes` and
+    /// `QueueLimits::in_flight`.
     pub fn has_room(&self) -> bool {
         self.has_waiting_room() && self.in_flight_room() > 0
     }
 
-    /// The leader epoch in which the queue has last seen a source. Before a scan or a redrive in a later one, the
-    /// caller has to find out whether the log has lost its end since.
+    /// The leader epoch in which the queue last saw a source partition. Before a scan or redrive in a later epoch, the
+    /// caller must check whether the log has been truncated.
     pub fn read_in(&self, source: SourceIndex) -> Option<LeaderEpoch> {
         Some(self.state.sources.get(source.place())?.epoch)
     }
 
-    /// Takes the records of a scan.
+    /// Adds the records of a scan to the queue.
     ///
     /// # Errors
     /// [`Refusal::StaleScan`], [`Refusal::InvalidScan`].
@@ -129,7 +137,7 @@ impl Queue {
             return Err(Refusal::InvalidScan);
         }
 
-        // A lane that begins earlier gets the earlier turn.
+        // The FIFO whose first record comes earlier is served earlier.
         let mut places = BTreeMap::new();
         let mut backlogs = Vec::new();
         for record in records {
@@ -148,9 +156,10 @@ impl Queue {
         Ok(())
     }
 
-    /// Notes where the logs of some sources begin. Open and unread records before that count as lost. A tried record
-    /// stays, because its worker may still finish it; otherwise the next read finds it lost. The time is that of
-    /// [`State::lowest_needed`](super::State::lowest_needed), and as much again for each source with a loss.
+    /// Applies new log start offsets. Unfinished and unread records below them count as lost. An in-flight record is
+    /// kept, because its worker may still finish it; if the worker does not, the next read discovers the loss. The cost
+    /// is one call of [`State::lowest_needed`](super::State::lowest_needed), plus the same again for each partition
+    /// that lost records.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`].
@@ -167,14 +176,14 @@ impl Queue {
         Ok(())
     }
 
-    /// Notes that a log has lost its records from `end` on, and has `epoch` now. Open ones count as lost. The new
-    /// records at their offsets are unread.
+    /// Handles a log that was truncated to `end` and is now in leader epoch `epoch`. Unfinished records from `end` on
+    /// count as lost, and the new records at those offsets are unread.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`].
     pub fn truncate(&mut self, source: SourceIndex, end: Offset, epoch: LeaderEpoch) -> Result<(), Refusal> {
         let mark = (!self.has_dead_letters(source)?).then_some(Mark::Unread);
-        // All marked offsets have had a record, except for the open end of a topic.
+        // Every marked offset once had a record, except in the final unbounded range.
         let marked = self.state.sources[source.place()].marks.iter().map(|(offsets, _)| offsets.end);
         let gone = end..marked.filter(|end| *end < Offset::MAX).fold(end, Offset::max);
 
@@ -186,7 +195,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Notes that a source's topic is deleted. Its open records count as lost.
+    /// Stops reading a partition whose topic was deleted. Its unfinished records count as lost.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`].
@@ -196,8 +205,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Forgets the open records of a source, also leased ones, and reads it from `start` on, which was found in
-    /// `epoch`.
+    /// Forgets a source partition's unfinished records, including leased ones, and continues reading at `start`, which
+    /// was looked up in leader epoch `epoch`.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`].
@@ -212,15 +221,16 @@ impl Queue {
         Ok(())
     }
 
-    /// Reads some offsets again, directly after a [`Queue::seek`] to a later one.
+    /// Makes the queue read and deliver `offsets` although they are before its position. Call it directly after a
+    /// [`Queue::seek`] to a later offset, to restore the ranges that were still unfinished.
     pub fn reopen(&mut self, source: SourceIndex, offsets: Range<Offset>) {
         if self.has_dead_letters(source) == Ok(false) {
             self.mark(source, offsets, Some(Mark::Unread));
         }
     }
 
-    /// Redrives or discards the dead letters at `offsets`, which exist in `epoch`. The first choice for a dead letter
-    /// stays, so the call can be repeated. Returns the number of offsets that it has changed.
+    /// Redrives or discards the dead letters at `offsets`, which exist in leader epoch `epoch`. The first choice for
+    /// each dead letter is final, so the call is safe to retry. Returns the number of offsets that changed.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`], [`Refusal::TooManyRanges`].
@@ -250,9 +260,10 @@ impl Queue {
         Ok(count)
     }
 
-    /// Returns the lane of a record that is not delayed and not dying.
+    /// Decides where a newly read record goes. Normally returns its entry and the FIFO to which the caller must append
+    /// it. If the record must be delayed or dead-lettered, does that and returns `None`.
     fn admit(&mut self, source: SourceIndex, mut record: ScannedRecord) -> Option<(FifoId, BacklogEntry)> {
-        // A dead letter still has the headers of which it may have died.
+        // A redriven record still has the headers that may have caused it to be dead-lettered.
         if self.has_dead_letters(source) == Ok(true) {
             record = ScannedRecord { due: None, expires: None, dead_reason: None, ..record };
         }
@@ -312,7 +323,7 @@ impl Queue {
         }
     }
 
-    /// Returns the number of records.
+    /// Removes the undelivered records at `offsets`, and returns how many there were.
     pub(super) fn remove_undelivered(&mut self, source: SourceIndex, offsets: Range<Offset>) -> u64 {
         let before = self.state.counts().open();
         self.emit(Event::Removed { source, offsets });

@@ -1,14 +1,16 @@
-//! What a worker's answer does, and how a record ends.
+//! Applies workers' acknowledgements and lease expiries, and finishes records.
 //!
-//! | the record is | ack | each other verdict |
+//! The result of an acknowledgement depends on the record's state:
+//!
+//! | the record is | ack | any other acknowledgement type |
 //! |---|---|---|
 //! | under this lease | `Ok` | `Ok` |
-//! | past this lease, not leased again, not dying | `Ok` | `LeaseOver` |
-//! | under or past a later lease, or dying | `LeaseLost` | `LeaseLost` |
+//! | past this lease, not leased again, not being dead-lettered | `Ok` | `LeaseOver` |
+//! | under or past a later lease, or being dead-lettered | `LeaseLost` | `LeaseLost` |
 //! | finished | `Finished` | `Finished` |
 //! | acknowledged by an open transaction | `InTransaction` | `InTransaction` |
 //!
-//! Only `Ok` changes something, so each verdict can be repeated.
+//! Only `Ok` changes the state, so every acknowledgement is safe to retry.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -22,70 +24,71 @@ use super::queue::{ENDS_MAX, Queue, shortened};
 use super::terms::{Address, DeadReason, End, Loss, SourceId, SourceIndex, Stage};
 use crate::error::QueueError;
 
-/// Names one delivery of a record.
+/// Identifies one delivery of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The record.
     pub address: Address,
-    /// The number of the lease. A queue never uses one again.
+    /// The lease number, which a queue never reuses.
     pub lease: u64,
 }
 
-/// What becomes of a delivered record. A record that goes back takes the later records of its key with it.
+/// What to do with a delivered record. When a record returns to the queue, later leased records with the same key
+/// return too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AckType {
-    /// It is done.
+    /// The record was processed successfully.
     Ack,
-    /// It has failed.
+    /// Processing failed.
     Nack {
-        /// Replaces the backoff.
+        /// The delay before the next delivery, instead of the queue's backoff.
         delay_ms: Option<u64>,
     },
-    /// It becomes a dead letter at once.
+    /// Dead-letter the record immediately.
     Reject,
-    /// Its lease runs from now on.
+    /// Restart the lease timeout.
     Extend {
-        /// Replaces the length of the lease.
+        /// The new length of the lease; `None` keeps the current length.
         lease_ms: Option<u32>,
     },
-    /// It goes back without a failure.
+    /// Return the record to the queue without counting a failure.
     Release,
-    /// A node has not passed it on. It is released, unless the repetition of the request may have got it too.
+    /// The record was leased, but the node did not send it to the worker, so it returns to the queue. If a retry of the
+    /// worker's request may have received the record, it stays leased instead.
     Unsent,
-    /// It goes back without a failure, and waits.
+    /// Return the record to the queue after a delay, without counting a failure.
     Postpone {
-        /// The time to wait.
+        /// The delay before the next delivery.
         delay_ms: u32,
     },
-    /// The node that reads it has found it removed by compaction.
+    /// The node that tried to read the record found that compaction had removed it.
     Compacted,
-    /// That node has found it deleted.
+    /// The node that tried to read the record found that it had been deleted.
     Lost,
 }
 
-/// The result of a verdict.
+/// The result of an acknowledgement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It has taken effect.
+    /// The acknowledgement was applied.
     Ok,
-    /// The lease has ended.
+    /// The worker's lease on the record has ended.
     LeaseOver,
-    /// Another worker has got the record, or it becomes a dead letter.
+    /// The record has been leased again, or is being dead-lettered.
     LeaseLost,
-    /// The record has ended.
+    /// The queue is done with the record, for example because it was acknowledged or dead-lettered.
     Finished,
-    /// An earlier record of its key is still open.
+    /// An earlier record with the same key is unfinished.
     OutOfOrder,
-    /// An open transaction acknowledges the record.
+    /// The record is locked by an open transaction that acknowledges it.
     InTransaction,
-    /// The receipt is damaged, or belongs to another queue.
+    /// The receipt, which identifies the delivery, is damaged or belongs to another queue.
     InvalidReceipt,
 }
 
 impl Outcome {
-    /// The name that clients see.
+    /// The outcome's name in API responses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -98,7 +101,7 @@ impl Outcome {
         }
     }
 
-    /// The error of a call that needs the outcome [`Outcome::Ok`].
+    /// The error that corresponds to this outcome; `None` for [`Outcome::Ok`].
     pub const fn error(self) -> Option<QueueError> {
         match self {
             Self::Ok => None,
@@ -115,20 +118,20 @@ impl Outcome {
 /// A record that has to be copied to the dead-letter topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
-    /// The record.
     pub address: Address,
-    /// Identifies the copy, also after a failover. The address does not: after a seek, a record can die again.
+    /// Identifies the dead letter, even across a failover. Its partition and offset are not enough, because a record
+    /// can be dead-lettered again after a seek.
     pub serial: u64,
-    /// Why it dies.
     pub reason: DeadReason,
-    /// How often it has failed.
+    /// The number of failed deliveries.
     pub failures: u32,
-    /// What a worker has said last.
+    /// The last error that a worker reported.
     pub error: Option<Box<str>>,
 }
 
 impl Queue {
-    /// Takes a verdict. `error` is the reason of a failure. The records of a key are settled in their order.
+    /// Applies an acknowledgement. `error` is the worker's reason for a failure. Records with the same key must be
+    /// settled in order.
     pub fn settle(&mut self, receipt: Receipt, ack_type: AckType, error: Option<&str>) -> Outcome {
         let address = receipt.address;
         let length_ms = match self.lease_length(receipt) {
@@ -163,11 +166,11 @@ impl Queue {
         Outcome::Ok
     }
 
-    /// Acknowledges records in the transaction of a producer: all of them, or none. Until [`Queue::unlock`], their
-    /// leases do not end, and no verdict changes them. The call can be repeated.
+    /// Acknowledges records in a producer's transaction, either all or none. Until [`Queue::unlock`], their leases do
+    /// not expire and other acknowledgements cannot change them. The call is safe to retry.
     ///
     /// # Errors
-    /// Why the first such receipt is not under its lease, or not in its turn.
+    /// The outcome of the first receipt whose lease is no longer valid, or that is out of order for its key.
     pub fn lock(&mut self, receipts: &[Receipt], producer_id: i64) -> Result<(), Outcome> {
         let mut chosen = BTreeSet::new();
         let is_own = |address: &Address| self.state.locks.get(address) == Some(&producer_id);
@@ -190,7 +193,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Ends the transaction of a producer. After an abort, its records are under their leases again.
+    /// Ends a producer's transaction. A commit finishes the records that it acknowledged; after an abort, they stay
+    /// leased to their workers.
     pub fn unlock(&mut self, producer_id: i64, is_committed: bool) {
         let locked = self.state.locks.iter().filter(|(_, id)| **id == producer_id);
         for address in Vec::from_iter(locked.map(|(address, _)| *address)) {
@@ -202,7 +206,7 @@ impl Queue {
         }
     }
 
-    /// The length of a receipt's lease, if its record is under that lease and free for a verdict.
+    /// The length of a receipt's lease, if the record is still under that lease and not locked by a transaction.
     fn lease_length(&self, Receipt { address, lease }: Receipt) -> Result<u32, Outcome> {
         let in_flight = self.state.in_flight.get(&address).ok_or(Outcome::Finished)?;
         match in_flight.stage {
@@ -214,7 +218,8 @@ impl Queue {
         }
     }
 
-    /// Ends leases that have run out. Only the first record of a key gets a failure.
+    /// Ends expired leases, which counts as a failed delivery. If several records with the same key were leased in
+    /// order, only the first is charged with the failure.
     pub fn end_leases(&mut self) {
         for _ in 0..ENDS_MAX {
             let Some(deadline) = self.deadlines.first().filter(|first| first.at <= self.now.instant) else { return };
@@ -228,9 +233,11 @@ impl Queue {
         }
     }
 
-    /// The records that wait for their copies. Each blocks its key until [`Queue::finish_dead_letter`], unless its
-    /// header is invalid.
-    /// A copy may begin only when the events so far are stored: otherwise another record can get its serial.
+    /// The records waiting to be copied to the dead-letter topic. Each holds back later records with the same key until
+    /// [`Queue::finish_dead_letter`], unless it is dead-lettered for an invalid header.
+    ///
+    /// Copying may start only after the events so far have been stored, because otherwise another record could get the
+    /// same serial number.
     pub fn dead_letters(&self, serials: impl RangeBounds<u64>) -> impl Iterator<Item = DeadLetter> {
         self.state.dead_lettering.range(serials).filter_map(|(&serial, &address)| {
             let in_flight = &self.state.in_flight[&address];
@@ -239,20 +246,22 @@ impl Queue {
         })
     }
 
-    /// Ends a dying record: its copy is acknowledged, or its log no longer has it. The call can be repeated.
+    /// Finishes a record that is being dead-lettered, once its copy is acknowledged or the original is found to be
+    /// gone. The call is safe to retry.
     pub fn finish_dead_letter(&mut self, serial: u64, end: End) {
         if let Some(&address) = self.state.dead_lettering.get(&serial) {
             self.finish(address, end);
         }
     }
 
-    /// The losses that need a dead letter.
+    /// The ranges of lost records that have not been reported in the dead-letter topic yet.
     pub fn losses(&self) -> impl Iterator<Item = (SourceIndex, SourceId, &Loss)> {
         let sources = self.state.sources().zip(&self.state.sources);
         sources.map(|((index, id), source)| (index, id, &source.loss)).filter(|(.., loss)| !loss.numbers.is_empty())
     }
 
-    /// Notes that a dead letter has reported a loss. More may have been lost meanwhile. The call can be repeated.
+    /// Notes that a report of lost records has been written to the dead-letter topic. Records lost since then remain
+    /// unreported. The call is safe to retry.
     pub fn loss_reported(&mut self, source: SourceIndex, reported: &Loss) {
         let Some(Loss { offsets, numbers }) = self.state.sources.get(source.place()).map(|it| it.loss.clone()) else {
             return;
@@ -281,13 +290,13 @@ impl Queue {
         self.emit(Event::Unreported { source, loss: Loss { offsets, numbers } });
     }
 
-    /// Whether no earlier record of its key is open.
+    /// Whether all earlier records with this record's key are finished.
     fn is_next(&self, address: Address) -> bool {
         let fifo = self.state.in_flight[&address].fifo;
         !fifo.is_key() || self.state.fifos.held(fifo, 0).next().is_some_and(|first| first.address == address)
     }
 
-    /// Decides what follows a failure.
+    /// Schedules a failed record for redelivery, or dead-letters it if it has failed `max_deliveries` times.
     fn retry(&mut self, address: Address, delay_ms: Option<u64>) {
         let in_flight = &self.state.in_flight[&address];
         if self.rules.max_deliveries.is_some_and(|most| in_flight.failures >= most) {

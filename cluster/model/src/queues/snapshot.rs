@@ -1,7 +1,8 @@
-//! The state of a queue in a backup.
+//! Exports and imports a queue's state for backups.
 //!
-//! Unlike a checkpoint, a snapshot can be imported for some of its sources, into a queue that has others. It comes
-//! from a client, so each entry is checked. It has no leases, because their receipts do not outlast a restore.
+//! Unlike a checkpoint, a snapshot can be imported for only some of its sources, into a queue that also has other
+//! sources. It comes from a client, so every entry is validated. It contains no leases, because receipts are not valid
+//! after a restore.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,16 +20,16 @@ use super::state::State;
 use super::terms::{Address, End, FifoId, InFlight, Mark, SourceIndex, Stage, Timer};
 
 const VERSION: u8 = 0;
-/// The records of one [`Entry::BacklogEntry`].
+/// The maximum number of records in one [`Entry::Backlog`].
 const ENTRY_RECORDS: usize = 1_024;
-/// A part ends with the entry that takes it beyond this size.
+/// The target size of one part of an exported snapshot. A part ends with the entry that takes it beyond this size.
 const PART_BYTES: usize = 256 << 10;
-/// The longest text of a part.
+/// The maximum length of an encoded part.
 pub const PART_LENGTH_MAX: usize = 2 * PART_BYTES;
-/// The ranges of offsets that a queue may have after an import.
+/// The maximum number of offset ranges that a queue may have after an import.
 const MARKS_MAX: usize = 1 << 18;
 
-/// Backups store the positions of these variants and their fields.
+/// One entry of a snapshot. Backups identify these variants and their fields by position, so do not reorder them.
 #[derive(Debug, Serialize, Deserialize)]
 enum Entry {
     Marked { source: SourceIndex, offsets: Range<Offset>, mark: Mark },
@@ -37,22 +38,22 @@ enum Entry {
     Delayed(Timer),
 }
 
-/// The source that gets the state of a source in a snapshot.
+/// The partition of the importing queue that receives the state of one partition in a snapshot.
 #[derive(Debug, Clone)]
 pub struct ImportTarget {
-    /// Its index in the queue that imports.
+    /// The source partition's index in the importing queue.
     pub source: SourceIndex,
-    /// The offsets that its log has. Open records at other offsets are left out.
+    /// The offset range of the source partition's log. Records outside it are not imported.
     pub offsets: Range<Offset>,
-    /// The leader epoch of its log.
+    /// The leader epoch of the source partition's log.
     pub epoch: LeaderEpoch,
 }
 
-/// The targets of an import, by the index of their source in the snapshot.
+/// Maps each partition's index in a snapshot to the partition into which its state is imported.
 pub type ImportTargets = BTreeMap<SourceIndex, ImportTarget>;
 
 impl State {
-    /// The parts of a snapshot, as base64. There is at least one.
+    /// Exports the queue's state for a backup, as one or more base64 strings.
     pub fn snapshot(&self) -> Vec<String> {
         let mut parts = Vec::new();
         let mut part = vec![VERSION];
@@ -84,7 +85,7 @@ impl State {
                 .map(move |records| Entry::Backlog { fifo, records })
         });
 
-        // Those that are due join their keys between two parts of an import, so they have to come in their order.
+        // Export the timers in order, because due records can join their per-key FIFOs between two parts of an import.
         let mut timers = Vec::from_iter(self.timers.iter());
         timers.sort_unstable();
         marks.chain(in_flight).chain(waiting).chain(timers.into_iter().map(Entry::Delayed))
@@ -96,6 +97,8 @@ impl State {
 pub struct SnapshotPart(Vec<Entry>);
 
 impl SnapshotPart {
+    /// Decodes one part of an exported snapshot.
+    ///
     /// # Errors
     /// [`Refusal::InvalidSnapshot`].
     pub fn decode(text: &str) -> Result<Self, Refusal> {
@@ -112,7 +115,7 @@ impl SnapshotPart {
 }
 
 impl Queue {
-    /// Forgets the state of a source, before the first part of an import.
+    /// Forgets the state of a source partition, before the first part of an import.
     pub fn clear_for_import(&mut self, &ImportTarget { source, ref offsets, epoch }: &ImportTarget) {
         let skipped = self.remove_undelivered(source, Offset::ZERO..Offset::MAX);
         self.count(End::Skipped, skipped);
@@ -122,10 +125,11 @@ impl Queue {
         self.read_from(source, offsets.start, epoch);
     }
 
-    /// Adds the entries of a part that belong to `targets`. The parts have to come in their order, each once.
+    /// Imports the entries of a part that belong to `targets`. Each part must be imported once, in order.
     ///
     /// # Errors
-    /// [`Refusal::InvalidSnapshot`] if the state is much larger than a queue can make it.
+    /// [`Refusal::InvalidSnapshot`] if the queue already has more than `MARKS_MAX` offset ranges, or more than twice
+    /// its limit of undelivered bytes or in-flight records.
     pub fn import(&mut self, SnapshotPart(entries): SnapshotPart, targets: &ImportTargets) -> Result<(), Refusal> {
         let marks: usize = self.state.sources.iter().map(|source| source.marks.len()).sum();
         if marks > MARKS_MAX
@@ -138,7 +142,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns `None` if the entry is left out.
+    /// Imports one snapshot entry. Returns `None` if the entry is skipped.
     fn import_entry(&mut self, entry: Entry, targets: &ImportTargets) -> Option<()> {
         let fifo_of = |fifo| match fifo {
             FifoId::Key(_) => Some(fifo),
@@ -183,7 +187,8 @@ impl Queue {
         Some(())
     }
 
-    /// The address in this queue of an open record in a snapshot; `None` if it cannot be open here.
+    /// Maps a record's partition and offset in the snapshot to those in this queue; `None` if the record is outside
+    /// `targets`, is at an offset that the queue has not marked as read, or is already in flight.
     fn imported(&self, Address { source, offset }: Address, targets: &ImportTargets) -> Option<Address> {
         let source = targets.get(&source).filter(|target| target.offsets.contains(&offset))?.source;
         let is_read = self.state.sources[source.place()].marks.get(&offset) == Some(&Mark::Read);

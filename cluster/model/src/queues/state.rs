@@ -1,4 +1,4 @@
-//! What a queue knows. Only [`State::apply`] changes it.
+//! The persistent state of a queue. Only [`State::apply`] changes it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -14,7 +14,7 @@ use super::terms::{
 };
 use super::timers::Timers;
 
-/// The memory of a tried record, with its indexes.
+/// The estimated memory of an in-flight record, including its index entries.
 const IN_FLIGHT_BYTES: usize = 500;
 
 #[derive(Debug)]
@@ -31,15 +31,15 @@ impl Source {
     }
 }
 
-/// The open records of a queue. A record that was read and has no entry is finished, so an acknowledgement takes no
-/// room.
+/// A queue's unfinished records. A record that has been scanned and has no entry is finished, so acknowledged records
+/// take no memory.
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) sources: Vec<Source>,
     pub(super) fifos: Fifos,
     pub(super) timers: Timers,
     pub(super) in_flight: BTreeMap<Address, InFlight>,
-    /// Those that still have a record.
+    /// The leases that still have at least one record.
     pub(super) leases: BTreeMap<u64, Lease>,
     /// The leased records that open transactions acknowledge, with the ids of their producers.
     pub(super) locks: BTreeMap<Address, i64>,
@@ -47,7 +47,8 @@ pub struct State {
     pub(super) next_serial: u64,
     pub(super) totals: Totals,
 
-    // The rest follows from the fields above. The last part of each key is a serial.
+    // An index of the leased records, by lease number and the record's serial number. This and the following indexes
+    // are derived from the fields above.
     pub(super) by_lease: BTreeMap<(u64, u64), Address>,
     pub(super) by_due_time: BTreeMap<(Timestamp, u64), Address>,
     pub(super) dead_lettering: BTreeMap<u64, Address>,
@@ -61,10 +62,10 @@ impl State {
     /// [`InvalidEvent::Unfit`].
     pub fn replay(&mut self, Events(events): &Events) -> Result<(), InvalidEvent> {
         events.iter().try_for_each(|event| self.apply(event))?;
-        require(self.next_lease.max(self.next_serial) < u64::MAX / 2, "the numbers would run out")
+        require(self.next_lease.max(self.next_serial) < u64::MAX / 2, "a lease or serial number is too large")
     }
 
-    /// The open records.
+    /// The number of unfinished records in each state.
     pub fn counts(&self) -> Counts {
         let leased = self.by_lease.len();
         let dead_lettering = self.dead_lettering.len();
@@ -80,22 +81,24 @@ impl State {
         }
     }
 
-    /// The records that have ended.
+    /// The number of finished records, by how they finished.
     pub fn totals(&self) -> &Totals {
         &self.totals
     }
 
-    /// The sources, in the order in which they were added.
+    /// The partitions that the queue reads, in the order in which they were added.
     pub fn sources(&self) -> impl Iterator<Item = (SourceIndex, SourceId)> {
         (0..).map(SourceIndex).zip(self.sources.iter().map(|source| source.id))
     }
 
-    /// The first offset of each source that retention has to keep. The time grows with the number of lanes and timers.
+    /// For each source partition, the first offset that retention must keep. The running time grows with the number of
+    /// FIFOs and timers.
     pub fn lowest_needed(&self) -> BTreeMap<SourceIndex, Offset> {
         lowest_of_each(self.undelivered().chain(self.in_flight.keys().copied()))
     }
 
-    /// Some records that no worker has had, among them the lowest of each source.
+    /// Returns a subset of the undelivered records that includes each partition's lowest undelivered offset, so that
+    /// the caller can find that offset without visiting every record.
     pub(super) fn undelivered(&self) -> impl Iterator<Item = Address> {
         let unread =
             self.sources().filter_map(|(source, _)| Some(Address { source, offset: self.unread(source)?.start }));
@@ -104,34 +107,34 @@ impl State {
         unread.chain(waiting).chain(delayed)
     }
 
-    /// The first unread offsets of a source.
+    /// The first offset range of a partition that the queue has not read yet.
     pub fn unread(&self, source: SourceIndex) -> Option<Range<Offset>> {
         let mut marks = self.sources.get(source.place())?.marks.iter();
         marks.find(|(_, mark)| **mark == Mark::Unread).map(|(offsets, _)| offsets.clone())
     }
 
-    /// The offset after the last one that the queue has read, passed or chosen in a source.
+    /// The offset after the last one that the queue has read, skipped, redriven or discarded in a source partition.
     pub fn known_end(&self, source: SourceIndex) -> Offset {
         let last = self.sources.get(source.place()).and_then(|source| source.marks.last_range_value());
         last.map_or(Offset::ZERO, |(offsets, _)| if offsets.end == Offset::MAX { offsets.start } else { offsets.end })
     }
 
-    /// Whether the queue has begun the lease with this number.
+    /// Whether the queue has ever granted the lease with this number.
     pub fn has_granted(&self, lease: u64) -> bool {
         lease < self.next_lease
     }
 
-    /// Whether an open transaction acknowledges one of its records.
+    /// Whether any record is locked by an open transaction.
     pub fn has_locks(&self) -> bool {
         !self.locks.is_empty()
     }
 
-    /// An estimate of its memory in bytes.
+    /// The estimated memory of the state, in bytes.
     pub fn memory(&self) -> usize {
         self.waiting_bytes() + self.in_flight.len() * IN_FLIGHT_BYTES
     }
 
-    /// The memory of the records that no worker has had.
+    /// The estimated memory of the undelivered records.
     pub(super) fn waiting_bytes(&self) -> usize {
         self.fifos.memory() + self.timers.len() * size_of::<Timer>()
     }
@@ -140,7 +143,7 @@ impl State {
         self.timers.first()
     }
 
-    /// The records that are under a lease, in the order of their lanes.
+    /// The records under one lease, in FIFO order.
     pub fn leased(&self, number: u64) -> impl Iterator<Item = Address> {
         self.by_lease.range((number, 0)..=(number, u64::MAX)).map(|(_, address)| *address)
     }
@@ -244,7 +247,7 @@ impl State {
         require(self.fifos.pop(fifo, count, |record| records.push(record)), TOO_SHORT)?;
 
         for BacklogEntry { address, expires } in records {
-            // A replay cannot afford to look for a record in all backlogs, so wrong events may have queued it twice.
+            // Searching all backlogs would make a replay too slow, so invalid events may have queued a record twice.
             if !self.in_flight.contains_key(&address) {
                 self.add(address, InFlight::new(self.next_serial, fifo, expires))?;
             }
@@ -252,14 +255,14 @@ impl State {
         Ok(())
     }
 
-    /// Serials only rise, so a checkpoint adds its records in their order.
+    /// Adds an in-flight record. Serial numbers must increase, so a checkpoint adds its records in that order.
     fn add(&mut self, address: Address, in_flight: InFlight) -> Result<(), InvalidEvent> {
         self.check(address)?;
         require((self.next_serial..u64::MAX).contains(&in_flight.serial), "a serial is used twice")?;
         self.next_serial = in_flight.serial + 1;
 
         self.index(address, IndexKey::of(&in_flight))?;
-        require(self.in_flight.insert(address, in_flight).is_none(), "a record is tried twice")
+        require(self.in_flight.insert(address, in_flight).is_none(), "a record is in flight twice")
     }
 
     fn move_to(&mut self, address: Address, stage: Stage, lease: Option<u64>) -> Result<(), InvalidEvent> {
@@ -311,7 +314,7 @@ impl State {
     }
 }
 
-/// The fields of a tried record by which it is found.
+/// The fields by which an in-flight record is indexed.
 #[derive(Clone, Copy)]
 struct IndexKey {
     fifo: FifoId,
@@ -335,7 +338,7 @@ pub(super) fn lowest_of_each(addresses: impl Iterator<Item = Address>) -> BTreeM
 }
 
 const TOO_SHORT: &str = "a backlog is too short";
-const NOT_IN_FLIGHT: InvalidEvent = InvalidEvent::Unfit("a record is not among the tried ones");
+const NOT_IN_FLIGHT: InvalidEvent = InvalidEvent::Unfit("a record is not in flight");
 
 fn require(is_true: bool, otherwise: &'static str) -> Result<(), InvalidEvent> {
     if is_true { Ok(()) } else { Err(InvalidEvent::Unfit(otherwise)) }

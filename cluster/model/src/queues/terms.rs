@@ -1,4 +1,5 @@
-//! The terms of a queue. Those with `Serialize` are stored: see [`event`](super::event).
+//! The basic types of a queue's state. Types that derive `Serialize` are stored; see [`event`](super::event) before
+//! changing them.
 
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -6,21 +7,20 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{Offset, PartitionIndex, Timestamp, TopicId};
 
-/// The expiry of a record that has none.
+/// The expiry time of a record that never expires.
 pub(super) const NEVER: Timestamp = Timestamp::from_millis(i64::MAX);
 
 /// A partition that a queue reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SourceId {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionIndex,
-    /// Whether it has the queue's dead letters, which are read only after a redrive.
+    /// Whether the partition contains the queue's dead letters, which are read only when an operator asks for their
+    /// redelivery.
     pub has_dead_letters: bool,
 }
 
-/// The place of a source among those of its queue. It is never used again.
+/// The index of a source (a partition) within its queue. Indexes are never reused.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SourceIndex(pub u32);
 
@@ -31,37 +31,37 @@ impl SourceIndex {
     }
 }
 
-/// Where a record is.
+/// A record's location: its partition and offset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Address {
-    /// Its partition.
     pub source: SourceIndex,
-    /// Its offset.
     pub offset: Offset,
 }
 
-/// A level from 0 to 9. The highest goes first.
+/// A record's delivery priority, from 0 to 9. The highest is delivered first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Priority(u8);
 
 impl Priority {
-    /// The level of a record that names none.
+    /// The priority of a record that does not specify one.
     pub const DEFAULT: Self = Self(4);
-    /// The highest level. A queue with another order treats all records as this.
+    /// The highest level. A queue that is not ordered by priority gives all records this level.
     pub const HIGHEST: Self = Self(9);
 
-    /// `None` above 9.
+    /// Creates a priority; `None` if `level` is above 9.
     pub fn new(level: u8) -> Option<Self> {
         Some(Self(level)).filter(|priority| *priority <= Self::HIGHEST)
     }
 }
 
-/// A line of records that are delivered from its front.
+/// Identifies a FIFO: a list of records that are delivered from the front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum FifoId {
-    /// The records whose topic and key have this hash. One worker at a time gets its first records.
+    /// The FIFO of one record key, identified by the hash of the topic and the key. Only one worker at a time can lease
+    /// records from it, which keeps them in order.
     Key(NonZeroU64),
-    /// Records without an order. Those that were delayed or have failed are due, and go before the others.
+    /// Records that need no particular order. `is_due` marks the FIFO of delayed and retried records, which are
+    /// delivered before the others.
     Unordered { source: SourceIndex, priority: Priority, is_due: bool },
 }
 
@@ -77,7 +77,7 @@ impl FifoId {
         }
     }
 
-    /// The lane to which a record of this one returns.
+    /// The FIFO to which a record from this FIFO returns for a retry.
     pub(super) fn for_retries(self) -> Self {
         match self {
             Self::Key(_) => self,
@@ -86,11 +86,12 @@ impl FifoId {
     }
 }
 
-/// A delayed record that no worker has had. Timers are ordered by their fields, and a replay depends on that.
+/// A delayed record that has never been delivered. Timers sort by their fields in declaration order, and replay depends
+/// on that order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Timer {
     pub(super) due: Timestamp,
-    // An `Address` would be padded, and take 8 bytes more.
+    // The record's partition. It is not combined with the offset in an `Address`, because padding would add 8 bytes.
     pub(super) source: SourceIndex,
     pub(super) offset: Offset,
     pub(super) expires: Timestamp,
@@ -108,20 +109,21 @@ impl Timer {
     }
 }
 
-/// A record that has left the backlog of its lane.
+/// The delivery state of a record that is leased to a worker, awaiting a retry, or being dead-lettered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct InFlight {
-    /// Rises with each record that is tried. It orders a lane, and tells two lives of one address apart.
+    /// A number that increases with each new in-flight record. It orders the records in a FIFO, and tells this record
+    /// apart from the same offset read again after a seek.
     pub(super) serial: u64,
     pub(super) fifo: FifoId,
     pub(super) expires: Timestamp,
     pub(super) stage: Stage,
-    /// The number of its last lease.
+    /// The number of the record's last lease.
     pub(super) lease: Option<u64>,
     pub(super) failures: u32,
-    /// The failures that were leases which have run out.
+    /// How many of the record's failed deliveries were caused by an expired lease.
     pub(super) timeouts: u32,
-    /// What a worker has said last.
+    /// The last error that a worker reported.
     pub(super) error: Option<Box<str>>,
 }
 
@@ -134,16 +136,16 @@ impl InFlight {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// It is delivered when it is first in its lane.
+    /// The record is delivered when it is first in its FIFO.
     Ready,
     Leased {
         length_ms: u32,
     },
-    /// It waits for its backoff.
+    /// The record is waiting for its backoff to end.
     Delayed {
         due: Timestamp,
     },
-    /// It waits for its dead letter.
+    /// The record is waiting to be copied to the dead-letter topic.
     DeadLettering {
         reason: DeadReason,
     },
@@ -153,20 +155,20 @@ pub(super) enum Stage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeadReason {
-    /// It has failed `max_deliveries` times.
+    /// Delivery failed `max_deliveries` times.
     Failures,
-    /// A worker has rejected it.
+    /// A worker rejected the record.
     Rejected,
-    /// It has expired.
+    /// The record expired.
     Expired,
-    /// Its due time, expiry or priority cannot be read, or its delay is longer than its topic allows.
+    /// The record's due time, expiry or priority cannot be parsed, or its delay is longer than its topic allows.
     InvalidHeader,
-    /// The filter takes too long for it.
+    /// Evaluating the queue's filter on the record was too expensive.
     FilterTooExpensive,
 }
 
 impl DeadReason {
-    /// The name in dead letters.
+    /// The reason's name, as written in dead-letter records.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Failures => "failures",
@@ -178,45 +180,45 @@ impl DeadReason {
     }
 }
 
-/// What the records of one receive share.
+/// The data shared by all records that one receive request has leased.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Lease {
     pub(super) holder: Box<str>,
     pub(super) request: Option<u128>,
 }
 
-/// What a queue has done with a range of offsets. Dead letters have no mark until they are redriven or discarded.
+/// Whether a queue has read a range of offsets or has yet to read it. In the dead-letter partition, a range has no mark
+/// until an operator sends it back for redelivery (`Unread`) or discards it (`Read`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Mark {
     Unread,
-    /// Each record is open, or needs no more work.
+    /// The range need not be read again, because each record in it is either tracked by the queue or finished.
     Read,
 }
 
-/// How a record has ended.
+/// Why a record left the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum End {
-    /// A worker has done it.
+    /// A worker acknowledged the record.
     Acknowledged,
-    /// Its dead letter is written.
+    /// The record was dead-lettered.
     Dead,
-    /// It has expired.
+    /// The record expired.
     Expired,
-    /// Compaction has removed it.
+    /// Compaction removed the record.
     Compacted,
-    /// Its log has deleted it.
+    /// The record was deleted from its log.
     Lost,
-    /// A seek has passed it, or will read it again.
+    /// A seek skipped the record, or rewound to read it again.
     Skipped,
 }
 
 impl End {
-    /// All ends.
     pub const ALL: [Self; 6] =
         [Self::Acknowledged, Self::Dead, Self::Expired, Self::Compacted, Self::Lost, Self::Skipped];
 
-    /// The name in metrics.
+    /// The label for this outcome in metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Acknowledged => "acknowledged",
@@ -229,35 +231,37 @@ impl End {
     }
 }
 
-/// The number of records with each end.
+/// The number of finished records, by how they finished.
 pub type Totals = std::collections::BTreeMap<End, u64>;
 
-/// Lost records of a source that no dead letter has reported yet.
+/// Records that were deleted from a partition before the queue finished them, and whose loss has not been reported in
+/// the dead-letter topic yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// All of them are in this range.
+    /// A range that contains all the lost records.
     pub offsets: Range<Offset>,
-    /// Their places among all lost records of the source, which identify the report. Each unread offset is one.
+    /// Identifies the loss report by a running count of the partition's lost records: if 5 were reported earlier and 3
+    /// more are lost, this is `5..8`. Each lost offset that the queue had not read counts as one record.
     pub numbers: Range<u64>,
 }
 
-/// The open records of a queue.
+/// The number of a queue's unfinished records in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Those that a worker can get now: one for each free key.
+    /// Records that a worker can receive now. If the queue orders by key, only the first record of each key counts.
     pub ready: usize,
-    /// Those behind another record of their key.
+    /// Records waiting for an earlier record with the same key.
     pub blocked: usize,
-    /// Those that wait for their due time or their backoff.
+    /// Records waiting for their due time or backoff.
     pub delayed: usize,
-    /// Those that workers have.
+    /// Records leased to workers.
     pub leased: usize,
-    /// Those that wait for their dead letter.
+    /// Records waiting to be copied to the dead-letter topic.
     pub dead_lettering: usize,
 }
 
 impl Counts {
-    /// Their sum.
+    /// The total number of unfinished records.
     pub fn open(&self) -> usize {
         self.ready + self.blocked + self.delayed + self.leased + self.dead_lettering
     }

@@ -5,10 +5,11 @@ use std::collections::BinaryHeap;
 
 use super::terms::Timer;
 
-/// Heaps of at most `HEAP_TIMERS`. One large heap would grow by doubling, and an idle allocator keeps the old halves.
+/// A priority queue split into heaps of at most `HEAP_TIMERS` entries. A single large heap would grow by doubling, and
+/// an idle allocator does not release the outgrown buffers.
 #[derive(Debug, Default)]
 pub(super) struct Timers<const HEAP_TIMERS: usize = 65_536> {
-    /// None is empty. The memory limit of a queue allows about a hundred full ones.
+    /// The heaps of delayed records, none of them empty. A queue's memory limit allows about a hundred full heaps.
     heaps: Vec<BinaryHeap<Reverse<Timer>>>,
 }
 
@@ -22,7 +23,7 @@ impl<const HEAP_TIMERS: usize> Timers<HEAP_TIMERS> {
         self.heaps.iter().map(BinaryHeap::capacity)
     }
 
-    /// In no order.
+    /// Iterates over the timers in arbitrary order.
     pub(super) fn iter(&self) -> impl Iterator<Item = Timer> {
         self.heaps.iter().flatten().map(|Reverse(timer)| *timer)
     }

@@ -1,6 +1,6 @@
-//! Users, tokens, ACLs and quotas: a part of the metadata. A change depends only on the state and on its own fields.
+//! The accounts in the cluster metadata: users, tokens, ACLs and quotas. Applying a change is deterministic.
 //!
-//! The maps are persistent, so a change of one entry does not copy the others.
+//! The maps are persistent data structures, so changing one entry does not copy the others.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -18,52 +18,52 @@ use super::quota::Rate;
 use super::revision::Revision;
 use super::token::{Token, TokenId, TokenKind};
 
-// All nodes must refuse the same changes, so other limits need another cluster version.
+// The maximum number of users. All nodes must reject the same changes, so changing any of these limits requires a new
+// cluster version.
 const USERS_MAX: usize = 100_000;
 const QUOTAS_MAX: usize = 100_000;
 const ACLS_MAX: usize = 1_000_000;
-/// The ACLs of one principal for one name. A check reads them all.
+/// The maximum number of ACLs for one principal and resource name. An authorization check reads all of them.
 const ACLS_PER_NAME_MAX: usize = 1_000;
-/// The [weight](Token::weight) of one principal's tokens, and of all. Only administrators make keys, so the limits do
-/// not apply to keys.
+/// The limits on the [estimated memory](Token::weight) of one principal's tokens, and of all tokens. They do not apply
+/// to API keys, because only administrators can create those.
 const PRINCIPAL_TOKEN_BYTES_MAX: usize = 64 << 20;
 const TOKEN_BYTES_MAX: usize = 512 << 20;
-/// The length of a chain of tokens that have minted each other.
+/// The maximum length of a chain in which each token has minted the next.
 const GENERATIONS_MAX: usize = 8;
-/// The unused and the reusable tickets of a token that may not mint.
+/// The maximum number of outstanding tickets (credentials for a single URL path) for a token that may not create other
+/// tokens.
 const TICKETS_MAX: usize = 16;
-/// The expired tokens that the creation of one token removes.
+/// The maximum number of expired tokens that are removed when a token is created.
 const REMOVALS_MAX: usize = 100;
 
 /// A change of the accounts. It is an entry of the metadata log, so its fields and variants are never renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccountChange {
-    /// Creates or changes a user. A new password revokes the tokens that the old one has minted.
+    /// Creates or changes a user. Setting a new password revokes the tokens that were minted with the old one.
     PutUser {
-        /// The user.
         principal: Principal,
-        /// Its groups; `None` keeps them.
+        /// The user's groups; `None` leaves them unchanged.
         groups: Option<Vec<Principal>>,
-        /// Its password; `None` keeps it.
+        /// The user's password; `None` leaves it unchanged.
         password: Option<Password>,
         /// The time of the change.
         now: Timestamp,
     },
     /// Deletes a user with its tokens, ACLs and quota.
     DeleteUser(Principal),
-    /// Adds a key, and its user if that is missing.
+    /// Adds an API key, and creates its user if the user does not exist.
     CreateAdmin {
-        /// The key.
         key: Token,
-        /// Whether the change is refused if the user exists.
+        /// If true, the change is rejected when the user already exists.
         is_first: bool,
     },
-    /// Adds a token, and removes some that expired before its creation.
+    /// Adds a token, and removes up to 100 tokens that expired before its creation.
     CreateToken(Token),
-    /// As `CreateToken`, but it removes no expired tokens, because the node is not sure of the time.
+    /// Like `CreateToken`, but removes no expired tokens. Used when the node does not trust its clock.
     CreateTokenOnly(Token),
-    /// Removes a token and all that it has minted. For a ticket, this is its use.
+    /// Removes a token and all tokens minted from it. This is also how a single-use ticket is redeemed.
     RevokeToken(TokenId),
     /// Removes ACLs, then adds others.
     AlterAcls {
@@ -72,9 +72,9 @@ pub enum AccountChange {
         /// The ACLs to remove.
         remove: Vec<Acl>,
     },
-    /// Sets the quota of a principal. An empty rate removes it.
+    /// Sets a principal's quota. A `Rate` without limits removes the quota.
     SetQuota(Principal, Rate),
-    /// Adds entries of a backup.
+    /// Restores users, tokens, ACLs and quotas from one part of a backup.
     Import(ImportPart),
 }
 
@@ -82,36 +82,40 @@ pub enum AccountChange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum AccountRejection {
-    /// There is no such user.
     #[error("there is no such user")]
     UserNotFound,
-    /// There is no such token.
     #[error("there is no such token")]
     TokenNotFound,
-    /// The user exists already.
-    #[error("the user exists already")]
+    #[error("the user already exists")]
     UserExists,
     /// Another token has the same id.
-    #[error("another token has the same id")]
+    #[error("cannot create the token: another token has the same id")]
     TokenExists,
-    /// The token or the password that mints a token is not valid any more.
+    /// A token cannot be created, because the token or password that requested it is no longer valid.
     #[error("the credential was revoked")]
     OriginRevoked,
-    /// The cluster has taken the accounts of another backup.
-    #[error("the cluster has restored accounts before; another backup could bring back keys that were revoked since")]
+    /// The cluster has already restored the accounts of a different backup.
+    #[error(
+        "cannot import the accounts: the cluster has restored accounts before; another backup could bring back keys \
+         that were revoked since"
+    )]
     ImportedBefore,
-    /// Earlier entries of the backup are missing.
-    #[error("earlier entries of the backup are missing; begin with the first one")]
+    /// A restore has skipped some of the backup's account entries, which must be imported in order.
+    #[error("cannot import the accounts: earlier entries of the backup are missing; start again with `first` = 0")]
     ImportHasGap,
-    /// The chain of tokens is too long.
-    #[error("at most {GENERATIONS_MAX} tokens can mint each other in a row")]
+    /// The chain in which each token has created the next would be longer than `GENERATIONS_MAX`.
+    #[error("a chain of minted tokens is limited to {GENERATIONS_MAX} tokens; mint from one earlier in the chain")]
     TooManyGenerations,
     /// The tokens take too much memory.
-    #[error("there are too many tokens or tickets; revoke some, or wait until they have expired")]
+    #[error(
+        "there are too many tokens or tickets to create another; revoke some with `tidegate token revoke`, or wait \
+         until they have expired"
+    )]
     TooManyTokens,
     /// The maximum number of users, ACLs or quotas is reached.
     #[error(
-        "a cluster has at most {USERS_MAX} users, {QUOTAS_MAX} quotas and {ACLS_MAX} ACLs, {ACLS_PER_NAME_MAX} for one principal and name"
+        "the change exceeds a limit: a cluster has at most {USERS_MAX} users, {QUOTAS_MAX} quotas and {ACLS_MAX} ACLs, \
+         of which {ACLS_PER_NAME_MAX} may be for one principal and resource name"
     )]
     TooMany,
 }
@@ -138,7 +142,6 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// Finds a user.
     pub fn user(&self, principal: &Principal) -> Option<&User> {
         self.users.get(principal)
     }
@@ -148,12 +151,11 @@ impl Accounts {
         self.users.range((after.map_or(Unbounded, Excluded), Unbounded)).map(|(_, user)| user)
     }
 
-    /// Finds a token.
     pub fn token(&self, id: TokenId) -> Option<&Token> {
         self.tokens.get(&id)
     }
 
-    /// The tokens after `after`, by id; with a principal, only its own.
+    /// The tokens after `after`, ordered by id. If a principal is given, lists only its tokens.
     pub fn tokens(
         &self,
         principal: Option<&Principal>,
@@ -167,18 +169,17 @@ impl Accounts {
         Box::new(self.tokens_by_principal.range(range).filter_map(|(_, id)| self.token(*id)))
     }
 
-    /// A token, its parent, and so on.
+    /// Iterates over a token, the token that created it, and so on up the chain.
     pub fn lineage(&self, id: Option<TokenId>) -> impl Iterator<Item = &Token> {
         std::iter::successors(id.and_then(|id| self.token(id)), |token| self.token(token.parent?))
     }
 
-    /// The ACLs.
     pub fn acls(&self) -> &AclIndex {
         &self.acls
     }
 
-    /// A copy with nothing but the ACLs, which it shares. An idle connection can keep it without keeping removed tokens
-    /// in memory.
+    /// A copy that contains only the ACLs, shared with the original. An idle connection can hold it without keeping
+    /// removed tokens in memory.
     pub fn only_acls(&self) -> Self {
         Self { acls: self.acls.clone(), ..Self::default() }
     }
@@ -193,18 +194,20 @@ impl Accounts {
         self.quotas.get(principal).copied()
     }
 
-    /// The token with this hash. The time of the comparison says nothing about a secret.
+    /// Finds a token by the hash of its secret. Only hashes are compared, so the timing reveals nothing about a secret.
     pub fn token_with(&self, hash: &[u8; 32]) -> Option<&Token> {
         self.token(TokenId::of(hash)).filter(|token| token.hash == *hash)
     }
 
-    /// Whether the token, and the password with this salt, still exist.
+    /// Whether the credentials behind an identity are still valid: `token` still exists, and the user's password still
+    /// has the salt `password`. `None` skips a check.
     pub fn has_origin(&self, principal: &Principal, token: Option<TokenId>, password: Option<Salt>) -> bool {
         let salt = || Some(self.user(principal)?.password.as_ref()?.salt);
         token.is_none_or(|id| self.token(id).is_some()) && (password.is_none() || password == salt())
     }
 
-    /// Whether the user that was created at `since` still exists. It is true for `None`.
+    /// Whether the user still exists and has the creation time `since`, which rules out a recreated user with the same
+    /// name. If `since` is `None`, nothing is checked and the result is true.
     pub fn has_user(&self, principal: &Principal, since: Option<Timestamp>) -> bool {
         since.is_none() || self.user(principal).map(|user| user.created_at) == since
     }
@@ -260,7 +263,7 @@ impl Accounts {
         Ok((accounts, keys))
     }
 
-    /// The keys of all records, in a fixed order.
+    /// The storage keys of all account records, in a fixed order.
     pub fn keys(&self) -> impl Iterator<Item = Vec<u8>> {
         let users = self.users.keys().map(|user| key(b'u', user.name()));
         let tokens = self.tokens.keys().map(|id| key(b't', id.to_string()));
@@ -272,7 +275,7 @@ impl Accounts {
             .chain(self.import.map(|_| key(IMPORT, "")))
     }
 
-    /// The record with this key, if there is one.
+    /// The account record to store under this key, if there is one.
     pub fn record(&self, key: &[u8]) -> Option<AccountRecord> {
         let (kind, name) = key.split_first()?;
         let text = std::str::from_utf8(name).ok()?;
@@ -287,7 +290,7 @@ impl Accounts {
         }
     }
 
-    /// Adds a record that was stored.
+    /// Loads an account record from the metadata store.
     pub fn restore(&mut self, record: AccountRecord) {
         match record {
             AccountRecord::User(user) => self.users.insert_mut(user.principal.clone(), user),
@@ -298,12 +301,13 @@ impl Accounts {
         }
     }
 
-    /// The bytes of the tokens of each principal that has any.
+    /// The estimated memory of each principal's tokens, for the principals that have any.
     pub fn token_bytes(&self) -> impl Iterator<Item = (&Principal, usize)> {
         self.weights.iter().map(|(principal, bytes)| (principal, *bytes))
     }
 
-    /// The bytes of tokens from which a principal can mint no more.
+    /// The current limit, in bytes, on the estimated memory of a principal's tokens. At the limit, it cannot create
+    /// more tokens.
     pub fn token_bytes_max(&self, principal: &Principal) -> usize {
         PRINCIPAL_TOKEN_BYTES_MAX.min(self.weight_of(principal) + TOKEN_BYTES_MAX.saturating_sub(self.weight))
     }
@@ -438,14 +442,14 @@ impl AccountsDraft {
     }
 }
 
-/// The accounts in a backup, and their restore.
+/// Backup and restore of the accounts.
 ///
-/// A restore adds the entries in parts. Their order makes sure that nobody has more rights after a part than after all.
-/// A cluster takes each entry once, and only one whole backup. So a repeated restore brings back no key that was
-/// revoked since.
+/// A restore adds the entries in parts, in an order that never gives anyone more permissions than the complete restore
+/// would. A cluster accepts each entry once, and only one complete backup, so repeating a restore cannot bring back a
+/// key that has since been revoked.
 impl Accounts {
-    /// All entries for a backup: first what limits a caller, then what allows, and each token after its parent. Tickets
-    /// that work once are left out.
+    /// All users, tokens, ACLs and quotas, as entries for a backup. Entries that restrict access come before those that
+    /// grant it, and each token comes after the token that created it. Single-use tickets are omitted.
     pub fn export(&self) -> impl Iterator<Item = AccountEntry> {
         let acls = |permission| {
             self.acls.list(None, None).filter(move |acl| acl.permission == permission).cloned().map(AccountEntry::Acl)
@@ -461,8 +465,9 @@ impl Accounts {
         acls(Permission::Deny).chain(users).chain(quotas).chain(acls(Permission::Allow)).chain(tokens)
     }
 
-    /// Whether another user has the name of one in a backup. Each would get the rights of the other. Every cluster has
-    /// an `admin`.
+    /// Whether the cluster has a different user with the same name as the user `saved` from a backup. A restore would
+    /// merge the two accounts, so each person would gain the other's permissions. `admin` is exempt, because every
+    /// cluster has one.
     pub fn has_namesake(&self, saved: &User) -> bool {
         saved.principal != Principal::ADMIN
             && self.user(&saved.principal).is_some_and(|own| own.created_at != saved.created_at)
@@ -501,11 +506,11 @@ impl AccountsDraft {
                 self.put_user(&saved.principal, Some(saved.groups.clone()), password, saved.created_at);
             }
             AccountEntry::Token(token) => match self.create_token(token) {
-                // The token is there, or its origin was removed since an earlier part.
+                // The token already exists, or the credential that minted it was removed after an earlier part.
                 Err(
                     AccountRejection::TokenExists | AccountRejection::OriginRevoked | AccountRejection::UserNotFound,
                 ) => {}
-                // The tokens were within the limit in the order of their creation.
+                // Accept it anyway: the tokens fitted within the limit in the order in which they were created.
                 Err(AccountRejection::TooManyTokens) => self.put_token(token),
                 created => created?,
             },

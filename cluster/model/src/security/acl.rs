@@ -1,4 +1,4 @@
-//! Operations, resources and ACLs. The model is Kafka's; `docs/decisions/accounts.md` lists the differences.
+//! Operations, resources and ACLs. The model is Kafka's; `docs/decisions/security.md` lists the differences.
 //!
 //! These types are stored in the metadata, so their fields and variants are never renamed.
 
@@ -12,7 +12,8 @@ use tidegate_types::{GroupId, TopicName};
 
 use super::principal::Principal;
 
-/// As the literal name of an ACL: every resource of its type. The cluster has this name.
+/// The wildcard: as an ACL's literal name, it matches every resource of the ACL's type. It is also the name of the
+/// cluster resource.
 pub const ANY_NAME: &str = "*";
 
 /// A set of operations.
@@ -23,13 +24,13 @@ impl Operations {
     pub(super) const NONE: Self = Self(0);
     pub(super) const ALL: Self = Self(u16::MAX);
 
-    /// The operation alone.
+    /// The set that contains only `operation`.
     const fn only(operation: Operation) -> Self {
         if matches!(operation, Operation::All) { Self::ALL } else { Self(1 << operation as u16) }
     }
 
-    /// What allowing the operation allows. Each operation implies `describe`, because its response describes the
-    /// resource.
+    /// The operations that are allowed when `operation` is. Every operation implies `describe`, because its response
+    /// describes the resource.
     pub(super) fn implied_by(operation: Operation) -> Self {
         let configs = if operation == Operation::AlterConfigs { Operation::DescribeConfigs } else { operation };
         Self::only(operation) | Self::only(configs) | Self::only(Operation::Describe)
@@ -68,17 +69,15 @@ impl Not for Operations {
     }
 }
 
-/// A resource, which need not exist.
+/// The target of a permission check: a topic, a group, a transactional id or the cluster. It need not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resource<'n> {
-    /// Its type.
     pub resource_type: ResourceType,
-    /// Its name; [`ANY_NAME`] for the cluster.
+    /// The resource's name; [`ANY_NAME`] for the cluster.
     pub name: &'n str,
 }
 
 impl<'n> Resource<'n> {
-    /// The cluster.
     pub const CLUSTER: Self = Self { resource_type: ResourceType::Cluster, name: ANY_NAME };
 
     /// The topic with this name.
@@ -96,8 +95,10 @@ impl<'n> Resource<'n> {
         Self { resource_type: ResourceType::TransactionalId, name }
     }
 
+    /// Validates the resource and operation of an ACL or a permission check.
+    ///
     /// # Errors
-    /// [`AclFault`] if no resource of its type has this operation or this name.
+    /// [`AclFault`] if the operation or the name is invalid for this type of resource.
     pub fn check(self, operation: Operation) -> Result<(), AclFault> {
         let Self { resource_type, name } = self;
         if !operation.applies_to(resource_type) {
@@ -105,21 +106,21 @@ impl<'n> Resource<'n> {
         }
         match resource_type {
             _ if name == ANY_NAME => Ok(()),
-            ResourceType::Cluster => Err(fault("name", "name", "the cluster has no name")),
+            ResourceType::Cluster => Err(fault("name", "name", "the cluster has no name in ACLs; use '*'")),
             ResourceType::Topic => TopicName::new(name).map(drop).map_err(|why| fault("name", "topic-name", why)),
             _ => GroupId::new(name).map(drop).map_err(|why| fault("name", "group-name", why)),
         }
     }
 }
 
-/// Why an ACL cannot exist.
+/// Why an ACL is invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AclFault {
-    /// The field of the ACL.
+    /// The invalid field.
     pub field: &'static str,
-    /// The name of the rule.
+    /// The name of the violated rule.
     pub rule: &'static str,
-    /// A sentence.
+    /// A human-readable explanation.
     pub detail: String,
 }
 
@@ -136,20 +137,19 @@ impl fmt::Display for Resource<'_> {
     }
 }
 
-/// One rule.
+/// A rule that allows or denies a principal an operation on matching resources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acl {
     /// A user, a group, or every user.
     pub principal: Principal,
     /// The type of the resources.
     pub resource_type: ResourceType,
-    /// How `name` matches.
+    /// Whether `name` is a literal name or a prefix.
     pub pattern_type: PatternType,
     /// A name or a prefix, without control characters.
     pub name: String,
-    /// The operation.
     pub operation: Operation,
-    /// The effect.
+    /// Whether the rule allows or denies the operation.
     pub permission: Permission,
     /// The only client address to which the rule applies; `None` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -157,17 +157,19 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Validates the ACL.
+    ///
     /// # Errors
-    /// [`AclFault`] if it can match nothing.
+    /// [`AclFault`] if the ACL could never match a request.
     pub fn check(&self) -> Result<(), AclFault> {
         Resource { resource_type: self.resource_type, name: &self.name }.check(self.operation)?;
         if self.name == ANY_NAME && self.pattern_type == PatternType::Prefixed {
-            return Err(fault("pattern_type", "pattern", "'*' means all names only as a literal"));
+            return Err(fault("pattern_type", "pattern", "the wildcard '*' needs the literal pattern type"));
         }
         Ok(())
     }
 
-    /// The operations that it allows or denies. A topic that may not be described cannot be used at all.
+    /// The operations that the ACL allows or denies. Denying `describe` on a topic denies every operation on it.
     pub fn operations(&self) -> Operations {
         match (self.permission, self.operation, self.resource_type) {
             (Permission::Allow, operation, _) => Operations::implied_by(operation),

@@ -8,15 +8,16 @@ use rpds::RedBlackTreeMapSync;
 use super::acl::{ANY_NAME, Acl, PatternType, Resource, ResourceType};
 use super::principal::Principal;
 
-/// The ACLs by [`key_of`]. Those with one key differ only in operation, permission and host; they are sorted.
+/// All ACLs, indexed by principal and resource pattern ([`key_of`]). ACLs with the same key differ only in operation,
+/// permission and host, and are sorted.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AclIndex {
     by_key: RedBlackTreeMapSync<Vec<u8>, Vec<Acl>>,
     count: usize,
 }
 
-/// The principal, a zero byte, a letter for the resource type, a letter for the pattern type, and the name. The key is
-/// on disk.
+/// An ACL's index key: the principal, a zero byte, a letter for the resource type, a letter for the pattern type, and
+/// the name. These keys are stored on disk.
 pub(super) fn key_of(acl: &Acl) -> Vec<u8> {
     key(&acl.principal, acl.resource_type, acl.pattern_type, &acl.name)
 }
@@ -38,12 +39,12 @@ impl AclIndex {
         self.count
     }
 
-    /// Whether it has exactly this ACL.
+    /// Whether the index contains exactly this ACL.
     pub fn contains(&self, acl: &Acl) -> bool {
         self.at(&key_of(acl)).contains(acl)
     }
 
-    /// The ACLs that come after `after` in a fixed order; with a principal, only its own.
+    /// The ACLs after `after`, in a fixed order. If a principal is given, lists only its ACLs.
     pub fn list<'i>(
         &'i self,
         principal: Option<&Principal>,
@@ -68,7 +69,7 @@ impl AclIndex {
         self.by_key.iter()
     }
 
-    /// Adds or removes an ACL. Returns its key if that has changed something.
+    /// Adds or removes an ACL. Returns its key if the index changed.
     pub(super) fn set(&mut self, acl: &Acl, is_present: bool) -> Option<Vec<u8>> {
         let key = key_of(acl);
         let mut acls = self.at(&key).to_vec();
@@ -112,8 +113,8 @@ impl AclIndex {
         let whole = key(principal, prefix.resource_type, PatternType::Prefixed, prefix.name);
         let head = whole.len() - prefix.name.len();
         let mut end = whole.len();
-        // The last key up to `whole[..end]` is its longest prefix, or shares with it all that a shorter prefix can
-        // have.
+        // The greatest key not above `whole[..end]` is either its longest stored prefix, or has a common prefix with it
+        // that bounds the length of any stored prefix.
         while end > head
             && let Some((key, acls)) =
                 self.by_key.range::<[u8], _>((Excluded(&whole[..head]), Included(&whole[..end]))).next_back()

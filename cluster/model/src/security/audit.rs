@@ -1,4 +1,5 @@
-//! The fields of audit events, and the events that wait in memory for the audit topic. Requests never wait for them.
+//! Defines audit events, and queues them in memory until they are written to the audit topic. Requests never wait for
+//! that write.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -18,22 +19,23 @@ use crate::user_limit::user_limit;
 
 /// The internal topic with the events, as JSON.
 pub const AUDIT_TOPIC: &str = "__audit";
-/// The bytes of the waiting events of one kind.
+/// The maximum size of the queued events of one kind.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
-/// The bytes of the events in one write, unless the first is larger.
+/// The maximum size of one write to the audit topic. A larger event is written on its own.
 const WRITE_BYTES_MAX: usize = 256 << 10;
-/// Anybody can cause refusals, so only this many in a second are recorded.
+/// Anyone can send requests that are denied, so at most this many denials per second are recorded.
 const REFUSALS_PER_SECOND: usize = 100;
-/// Anybody can choose the path of a refusal, so it is cut off.
+/// Anyone can choose the path of a denied request, so the recorded path is truncated to this length.
 const PATH_CHARACTERS_MAX: usize = 600;
 
-/// The kind of an event. Each has its own partition, so that a flood of refusals pushes out no change.
+/// The kind of an event. Each kind has its own partition, so that a flood of denied requests cannot push change events
+/// out of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditKind {
     /// A request to change topics, groups, the cluster or accounts. Partition 0.
     Change = 0,
-    /// A request that was refused for its credential or its rights. Partition 1.
+    /// A request that failed authentication or authorization. Partition 1.
     Refusal = 1,
     /// A request that mints or revokes a token, which every user can make. Partition 2.
     Token = 2,
@@ -43,7 +45,7 @@ impl AuditKind {
     /// All kinds, by partition.
     pub const ALL: [Self; 3] = [Self::Change, Self::Refusal, Self::Token];
 
-    /// The name in events and metrics.
+    /// The kind's name in audit events and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Change => "change",
@@ -58,16 +60,16 @@ impl AuditKind {
 pub struct AuditedCall<'r> {
     /// The protocol's name for the operation.
     pub operation: &'r str,
-    /// What the request addresses. The event leaves out tokens in it.
+    /// The target of the request. Any tokens in it are redacted in the event.
     pub path: &'r str,
     pub request_id: &'r str,
     /// The client's address.
     pub host: IpAddr,
-    /// `None` without a valid credential.
+    /// The caller's identity; `None` if the request had no valid credential.
     pub caller: Option<&'r Identity>,
-    /// `None` for a success.
+    /// Why the request failed; `None` if it succeeded.
     pub error: Option<AuditedError<'r>>,
-    /// The request's content. The protocol has removed its secrets.
+    /// The request's content, from which the protocol handler has removed any secrets.
     pub body: Option<&'r Value>,
     /// The token that the request has made.
     pub created: Option<TokenId>,
@@ -77,7 +79,7 @@ pub struct AuditedCall<'r> {
 #[derive(Debug, Clone, Copy)]
 pub struct AuditedError<'r> {
     pub code: ErrorCode,
-    /// The message for the client. The event leaves out tokens in it.
+    /// The message for the client. Any tokens in it are redacted in the event.
     pub detail: &'r str,
 }
 
@@ -115,7 +117,7 @@ impl AuditedCall<'_> {
     }
 }
 
-/// A request whose event is stored together with its change of the accounts, if it makes one.
+/// An audited request. If it changes the accounts, its audit event is stored atomically with the change.
 pub struct AuditedRequest {
     pub kind: AuditKind,
     pub describe: Box<dyn Fn(Option<TokenId>) -> Value + Send + Sync>,
@@ -123,13 +125,13 @@ pub struct AuditedRequest {
 }
 
 impl AuditedRequest {
-    /// `describe` returns a JSON object with the fields of a success. It gets the token that the change creates, if
-    /// any.
+    /// `describe` returns the event's fields for a successful request, as a JSON object. Its argument is the token that
+    /// the change creates, if any.
     pub fn new(kind: AuditKind, describe: impl Fn(Option<TokenId>) -> Value + Send + Sync + 'static) -> Self {
         Self { kind, describe: Box::new(describe), is_recorded: AtomicBool::new(false) }
     }
 
-    /// Whether the metadata has the event. If not, the protocol queues one with
+    /// Whether the event has been stored in the metadata. If not, the protocol handler queues one with
     /// `Gateway::audit`.
     pub fn is_recorded(&self) -> bool {
         self.is_recorded.load(Ordering::Relaxed)
@@ -164,7 +166,7 @@ struct Queued {
     bytes: usize,
 }
 
-/// The refusals that were recorded in one second of the monotonic clock.
+/// Counts the denied requests recorded in the current second, to limit the rate of their audit events.
 #[derive(Debug, Default)]
 struct Refusals {
     second: u64,
@@ -172,7 +174,8 @@ struct Refusals {
 }
 
 impl Refusals {
-    /// Counts a refusal, unless its source has had its share of the second.
+    /// Whether a denied request from `source` gets an audit event, and if so counts it. Returns false once the source
+    /// has used up its part of the 100 events that are allowed per second.
     fn admit(&mut self, source: &str, now: Duration) -> bool {
         if self.second != now.as_secs() {
             *self = Self { second: now.as_secs(), by_source: HashMap::new() };
@@ -189,7 +192,9 @@ impl Refusals {
 }
 
 impl AuditQueue {
-    /// Queues the event that `encode` returns, or counts it as dropped.
+    /// Queues the audit event that `encode` returns. The event is counted as dropped instead if the queue for its kind
+    /// has reached `QUEUED_BYTES_MAX`, or if it is a denial and `source` has reached its limit of denials for this
+    /// second.
     pub fn push(&self, kind: AuditKind, source: &str, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
         let mut state = self.state.lock();
         let is_flood = kind == AuditKind::Refusal && !state.refusals.admit(source, now);
@@ -203,7 +208,7 @@ impl AuditQueue {
         self.added.notify_one();
     }
 
-    /// Takes the oldest events for one write; changes come first.
+    /// Takes the oldest queued events of one kind for a write to the audit topic. Change events have priority.
     pub fn take(&self) -> Option<(AuditKind, Vec<Vec<u8>>)> {
         let mut state = self.state.lock();
         let kind = AuditKind::ALL.into_iter().find(|kind| !state.by_kind[*kind as usize].events.is_empty())?;

@@ -1,4 +1,5 @@
-//! Remembers the credential that has started something, such as a transaction, so that its revocation can end that.
+//! Identifies the credential that started long-running work, such as a transaction, so that revoking the credential can
+//! end the work.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
@@ -13,19 +14,21 @@ use super::token::{Token, TokenId};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
     pub principal: Principal,
-    /// As in [`Identity`].
+    /// The token whose revocation invalidates this credential, as in [`Identity`].
     pub token: Option<TokenId>,
     pub password: Option<Salt>,
-    /// When the user was created, if the cluster has a record of it. A later user with the same name is another one.
+    /// When the user was created, if the cluster has a record of it. This distinguishes the user from a later one with
+    /// the same name.
     pub user_since: Option<Timestamp>,
-    /// From this time on, its token may be missing because it has expired.
+    /// When the expired token may be deleted from the metadata. After this time, its absence does not prove that it was
+    /// revoked.
     pub removed_at: Option<Timestamp>,
-    /// A version of the metadata that has the credential, or its revocation.
+    /// A metadata version that is recent enough to contain the credential or its revocation.
     pub version: u64,
 }
 
 impl Credential {
-    /// `version` is that of `accounts`.
+    /// Returns the credential behind `identity`. `version` is the metadata version of `accounts`.
     pub fn of(identity: &Identity, accounts: &Accounts, version: u64) -> Self {
         Self {
             principal: identity.principal.clone(),
@@ -37,14 +40,14 @@ impl Credential {
         }
     }
 
-    /// Whether `accounts` still have it.
+    /// Whether the credential still exists in `accounts`.
     pub fn exists_in(&self, accounts: &Accounts) -> bool {
         accounts.has_origin(&self.principal, self.token, self.password)
             && accounts.has_user(&self.principal, self.user_since)
     }
 
-    /// Whether it was revoked, or its user deleted, in `accounts` of this `version`. An expiry does not count, because
-    /// a client that renews its token continues its work with the new one.
+    /// Whether the credential has been revoked, or its user deleted, according to `accounts` at metadata version
+    /// `version`. Expiry does not count, because a client that renews its token continues its work with the new token.
     pub fn is_revoked(&self, accounts: &Accounts, version: u64, now: Timestamp) -> bool {
         let token = self.token.filter(|_| self.removed_at.is_none_or(|at| now < at));
         let exists = accounts.has_origin(&self.principal, token, self.password);

@@ -1,4 +1,4 @@
-//! The entries of the accounts, as the metadata and a backup store them.
+//! The forms in which users, tokens, ACLs and quotas are stored in the metadata and in backups.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
@@ -10,66 +10,61 @@ use super::principal::Principal;
 use super::quota::Rate;
 use super::token::Token;
 
-/// A user that the cluster knows itself.
+/// A user that is stored in the cluster's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
-    /// Its name.
     pub principal: Principal,
-    /// Its groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
-    /// Its password, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Password>,
-    /// The time of its creation.
     pub created_at: Timestamp,
 }
 
-/// The stored form of one entry.
+/// One account record in the metadata store, such as a user or a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "most records are tokens")]
 pub enum AccountRecord {
     User(User),
     Token(Token),
-    /// Those with one key of the index.
+    /// All ACLs with the same principal and resource pattern.
     Acls(Vec<Acl>),
     Quota(Principal, Rate),
     Import(ImportProgress),
 }
 
-/// The letter of the record with the [`ImportProgress`].
+/// The key prefix of the record that stores the [`ImportProgress`].
 pub(super) const IMPORT: u8 = b'i';
 
-/// One entry of a backup. Backups are kept for long, so its fields and variants are never renamed.
+/// One user, token, ACL or quota in a backup. Old backups must stay readable, so its fields and variants are never
+/// renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "most entries are tokens")]
 pub enum AccountEntry {
     /// A user, with the hash of its password.
     User(User),
-    /// A key or a token, with the hash of its secret.
+    /// An API key or a token, with the hash of its secret.
     Token(Token),
-    /// An ACL.
     Acl(Acl),
     /// The quota of a principal.
     Quota(Principal, Rate),
 }
 
-/// Consecutive entries of a backup.
+/// Consecutive account entries (users, tokens, ACLs and quotas) of a backup, imported in one request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportPart {
-    /// Names all entries of the backup.
+    /// Identifies the export that these entries belong to.
     pub export_id: Uuid,
-    /// The number of entries before these.
+    /// The index of this part's first entry among all account entries of the backup.
     pub first: u32,
-    /// Whether no entry follows.
+    /// Whether this is the last part of the backup's accounts.
     pub is_last: bool,
-    /// The entries.
     pub entries: Vec<AccountEntry>,
 }
 
-/// How much of a backup the cluster has taken.
+/// How many of a backup's account entries the cluster has imported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportProgress {
     pub(super) export_id: Uuid,
@@ -78,7 +73,8 @@ pub struct ImportProgress {
 }
 
 impl AccountEntry {
-    /// Whether the metadata can store it. A client can send anything.
+    /// Whether an entry imported from a backup has a well-formed principal, no control characters in an ACL name, and
+    /// no more password hash iterations than the cluster uses. Entries come from clients, so they must be validated.
     pub fn is_valid(&self) -> bool {
         let is_principal = |principal: &Principal| Principal::parse(principal.name()).is_some();
         match self {

@@ -1,4 +1,4 @@
-//! Why a caller is refused.
+//! Authentication, authorization and quota errors.
 
 use std::time::Duration;
 
@@ -10,22 +10,21 @@ use super::quota::QuotaKind;
 /// What is wrong with a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialFault {
-    /// There is none.
+    /// The request has no credential.
     #[error("this needs a credential: send 'Authorization: Bearer TOKEN'")]
     Missing,
-    /// It is not known, or wrong.
+    /// The credential is unknown or incorrect.
     #[error("the credential is not valid")]
     Invalid,
-    /// Its time is over.
     #[error("the credential has expired")]
     Expired,
-    /// It was valid when the connection presented it.
+    /// The credential was revoked after the connection presented it.
     #[error("the credential was revoked")]
     Revoked,
 }
 
 impl CredentialFault {
-    /// The name in JSON.
+    /// The fault's name in JSON responses.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Missing => "missing",
@@ -36,40 +35,40 @@ impl CredentialFault {
     }
 }
 
-/// Why a caller is refused. Nothing was changed.
+/// Why access was denied. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
     /// The caller has no valid credential.
     #[error(transparent)]
     Unauthenticated(#[from] CredentialFault),
-    /// The caller lacks a right. It does not matter whether the resource exists.
+    /// The caller lacks a permission. The error is the same whether or not the resource exists.
     #[error("{detail}")]
     Forbidden {
-        /// A sentence that names the right.
+        /// A message that names the missing permission.
         detail: String,
-        /// The operation and the type of its resource, unless the credential is of the wrong kind.
+        /// The missing permission, as an operation and a resource type; `None` if access was denied because of the kind
+        /// of credential.
         permission: Option<(Operation, ResourceType)>,
         /// The name of the resource, if the caller has given it.
         name: Option<String>,
     },
     /// The caller has used up a quota.
-    #[error("the quota {} is used up", .quota.as_str())]
+    #[error("the quota {} is used up; retry later", .quota.as_str())]
     QuotaExceeded {
-        /// The limit.
+        /// The quota that was exceeded.
         quota: QuotaKind,
         /// The time until a request is admitted again.
         retry_after: Duration,
     },
-    /// There is no such user.
     #[error("there is no such user")]
     UserNotFound,
-    /// There is no such token, or the caller may not know it.
+    /// The token does not exist, or the caller may not see it.
     #[error("there is no such token")]
     TokenNotFound,
 }
 
 impl AccessError {
-    /// A refusal that is not about one right.
+    /// A `Forbidden` error that does not refer to a specific permission.
     pub fn forbidden(detail: impl Into<String>) -> Self {
         Self::Forbidden { detail: detail.into(), permission: None, name: None }
     }

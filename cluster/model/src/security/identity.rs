@@ -1,7 +1,7 @@
-//! What a credential proves, and what that allows. The functions are pure.
+//! Authenticated identities, and the pure functions that authorize them.
 //!
-//! A super user may do everything. For others a matching ACL must allow the operation, and none may deny it. Internal
-//! topics also need `describe` on the cluster. A scope limits the result.
+//! A super user may do everything. For any other user, a matching ACL must allow the operation and none may deny it.
+//! Internal topics also require `describe` on the cluster. A token's scope restricts the result further.
 
 use std::net::IpAddr;
 
@@ -18,9 +18,9 @@ use super::token::{Token, TokenId, TokenKind};
 /// The kind of a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
-    /// There is none, and none is needed.
+    /// No credential was presented, and none is required.
     None,
-    /// An API key, a token or a ticket.
+    /// An API key, a token, or a ticket (a credential for a single URL path).
     Token,
     /// A user's password.
     Password,
@@ -31,7 +31,7 @@ pub enum Method {
 }
 
 impl Method {
-    /// The name in JSON.
+    /// The authentication method's name in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -43,31 +43,33 @@ impl Method {
     }
 }
 
-/// What a credential proves.
+/// The identity that a verified credential establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The user.
     pub principal: Principal,
-    /// The groups that an issuer has stated. Those of a user in the metadata are looked up for each check.
+    /// The groups claimed by an external issuer. A local user's groups are instead looked up in the metadata for each
+    /// check.
     pub groups: Vec<Principal>,
     /// The kind of the credential.
     pub method: Method,
-    /// The token whose revocation ends the identity.
+    /// The token whose revocation invalidates this identity.
     pub token: Option<TokenId>,
-    /// The salt of the password whose change ends the identity.
+    /// The salt of the password that was used. Changing the password invalidates this identity.
     pub password: Option<Salt>,
-    /// The creation time of the user whose deletion ends the identity, if it has neither a token nor a password.
+    /// For an identity with neither a token nor a password, the user's creation time. Deleting that user invalidates
+    /// the identity.
     pub user_since: Option<Timestamp>,
-    /// The first time at which it is not valid; `None` for never.
+    /// When the identity expires; `None` if it never does.
     pub expires_at: Option<Timestamp>,
-    /// What it is limited to; `None` for all rights of the user.
+    /// Restricts the identity's permissions; `None` grants all of the user's permissions.
     pub scope: Option<Scope>,
-    /// Whether it may mint tokens.
+    /// Whether the identity may create tokens.
     pub can_mint: bool,
 }
 
 impl Identity {
-    /// The identity of a credential that a protocol has verified itself. Nothing in the metadata ends it.
+    /// The identity for a credential that a protocol handler has verified itself. No metadata change invalidates it.
     pub fn new(method: Method, principal: Principal, groups: Vec<Principal>, expires_at: Option<Timestamp>) -> Self {
         Self {
             principal,
@@ -89,19 +91,20 @@ impl Identity {
         }
     }
 
-    /// A used ticket is removed, so its identity ends with the credential that has made it.
+    /// The identity for a token. A single-use ticket is deleted when it is used, so its identity is tied to the
+    /// credential that created the ticket.
     pub fn of_token(token: &Token) -> Self {
         let id = if matches!(token.kind, TokenKind::Ticket { .. }) { token.parent } else { Some(token.id()) };
         let base = Self::new(Method::Token, token.principal.clone(), token.groups.clone(), token.expires_at);
         Self { token: id, password: token.password, scope: token.scope.clone(), can_mint: token.can_mint, ..base }
     }
 
-    /// The owner of what it stores and holds; `None` if it needs no credential.
+    /// The principal that the caller's resource usage counts against; `None` if no credential is required.
     pub fn owner(&self) -> Option<&Principal> {
         (self.method != Method::None).then_some(&self.principal)
     }
 
-    /// All its groups.
+    /// The groups claimed by the issuer, and the user's groups in the metadata.
     pub fn all_groups<'a>(&'a self, accounts: &'a Accounts) -> impl Iterator<Item = &'a Principal> {
         self.groups.iter().chain(accounts.user(&self.principal).into_iter().flat_map(|user| &user.groups))
     }
@@ -122,20 +125,21 @@ pub enum AccessReason {
     InternalTopic,
 }
 
-/// A verdict, and the ACLs that have decided it.
+/// An authorization decision, and the ACLs that led to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
-    /// The verdict.
     pub reason: AccessReason,
     /// The ACLs that deny the operation, else those that allow it.
     pub acls: Vec<Acl>,
 }
 
-/// An identity at an address, with what one state of the accounts says about it.
+/// The subject of authorization checks: an identity and its client address, resolved against one version of the
+/// accounts.
 #[derive(Debug)]
 pub struct Subject {
     pub is_super: bool,
-    /// The user, every user, and the groups, as far as they have ACLs.
+    /// The principals whose ACLs must be checked: the user, `User:*` and the user's groups, omitting any that have no
+    /// ACLs.
     principals: Vec<Principal>,
     host: Option<IpAddr>,
     scope: Option<Scope>,
@@ -175,7 +179,7 @@ impl Subject {
         is_internal && !self.operations(accounts, Resource::CLUSTER).has(Operation::Describe)
     }
 
-    /// What it may do with a resource.
+    /// The operations that the subject may perform on a resource.
     pub fn operations(&self, accounts: &Accounts, resource: Resource<'_>) -> Operations {
         let in_scope = self.scope.as_ref().map_or(Operations::ALL, |scope| scope.operations(resource));
         if self.is_hidden(accounts, resource) {
@@ -193,7 +197,7 @@ impl Subject {
         allowed & !denied & in_scope
     }
 
-    /// Whether it may read every topic that begins with `prefix`, whichever topics exist. Internal topics do not count.
+    /// Whether the subject may read every possible topic whose name starts with `prefix`, ignoring internal topics.
     pub fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
         let pattern = NamePattern::Prefix(prefix.to_owned());
         let has_all = |scope: &Scope| {
@@ -215,7 +219,7 @@ impl Subject {
         self.scope.as_ref().is_none_or(has_all) && (self.is_super || (is_allowed && !is_denied))
     }
 
-    /// Whether an ACL and the scope allow writing to any topic. ACLs that deny do not count.
+    /// Whether an ACL and the token's scope allow writing to at least one topic. Deny ACLs are ignored.
     pub fn writes_any(&self, accounts: &Accounts) -> bool {
         let allows = |acl: &Acl| {
             acl.permission == Permission::Allow && self.applies(acl) && acl.operations().has(Operation::Write)
@@ -230,7 +234,7 @@ impl Subject {
         is_in_scope && (self.is_super || has_acl())
     }
 
-    /// Why the ACLs allow an operation or not. The scope plays no part.
+    /// Explains why the ACLs allow or deny an operation. Restrictions from the token's scope are ignored.
     pub fn explain(&self, accounts: &Accounts, operation: Operation, resource: Resource<'_>) -> Explanation {
         let mut allowing = Vec::new();
         let mut denying = Vec::new();

@@ -1,5 +1,5 @@
-//! Limits the speed of guessing passwords. Each pair of address and user has its own counter, so no site can throttle
-//! another one.
+//! Limits the rate of password guesses. Each pair of client address and user has its own counter, so failures from one
+//! network cannot lock out clients in another.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -7,25 +7,28 @@ use std::time::Duration;
 
 use super::principal::Principal;
 
-/// A user and an address may fail so many times at once, and then once in each interval.
+/// How many failed logins one user may make from one address in a burst. After that, one attempt is allowed every six
+/// seconds.
 const FAILURES_MAX: u32 = 10;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(6);
-/// The users for which one address may have failures at a time. This slows down trying one password for all users.
+/// The maximum number of users for which one address may have recent failures. This slows down trying one password
+/// against all users.
 const USERS_PER_ADDRESS: usize = 64;
-/// One customer of a provider often gets an IPv6 network of this size (RFC 6177).
+/// The prefix length of a *site*: the IPv6 network that a provider often assigns to one customer (RFC 6177).
 pub(super) const SITE_BITS: u32 = 48;
 const COUNTERS_PER_SITE: usize = 512;
-/// The counters of all addresses.
+/// The maximum number of failed-login counters across all addresses.
 const COUNTERS_MAX: usize = 32_768;
 /// Counters without failures are removed at this interval.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// Correct passwords that are remembered.
+/// The maximum number of correct passwords whose fingerprints are cached.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// A quick hash of a stored password, its user and a guess.
+/// A fast hash of a user, its stored password and a submitted password, used to recognize a repeated login without slow
+/// hashing.
 type Fingerprint = [u8; 32];
 
-/// An IPv4 address, or the first `bits` of an IPv6 address.
+/// The network by which logins are counted: a whole IPv4 address, or the first `bits` of an IPv6 address.
 pub(super) fn network(address: IpAddr, bits: u32) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !(u128::MAX >> bits)).into(),
@@ -33,42 +36,43 @@ pub(super) fn network(address: IpAddr, bits: u32) -> IpAddr {
     }
 }
 
-/// Who tries a password. It does not matter whether the user exists.
+/// The client address and user of a login attempt. The user need not exist.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Login {
     pub(super) address: IpAddr,
-    /// `None` for all names that no user can have.
+    /// The user that is logging in; `None` if the user name is invalid.
     user: Option<Principal>,
 }
 
 impl Login {
-    /// An IPv6 client can choose the last 64 bits of its address (RFC 8981), so they are left out.
+    /// Identifies a login attempt. The last 64 bits of an IPv6 address are ignored, because a client can choose them
+    /// (RFC 8981).
     pub fn new(address: IpAddr, user: Option<Principal>) -> Self {
         Self { address: network(address, 64), user }
     }
 }
 
-/// The wrong passwords from one address that this node has not forgotten yet.
+/// The recent failed logins from one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedLogins {
     /// An IPv4 address, or the first address of an IPv6 network of 64 bits.
     pub address: IpAddr,
-    /// The users whose passwords it has tried.
+    /// The users whose passwords were tried from this address.
     pub users: Vec<Principal>,
-    /// The wrong passwords. For each name, one is forgotten in six seconds.
+    /// The number of recent failures. For each user, one failure is forgotten every six seconds.
     pub failures: u32,
-    /// Whether it is refused now for some name.
+    /// Whether logins from this address are currently throttled for at least one user.
     pub is_throttled: bool,
 }
 
-/// What happens to a guess.
+/// How to handle a password login attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attempt {
-    /// It is known to be correct.
+    /// The password is in the cache of correct passwords.
     Correct,
-    /// It has to be hashed.
+    /// The password must be hashed to be checked.
     Unknown,
-    /// It is refused, whether it is correct or not. The next one is admitted after this time.
+    /// The attempt is rejected even if the password is correct. The next attempt is allowed after this time.
     Throttled(Duration),
 }
 
@@ -90,7 +94,7 @@ impl Counter {
     }
 }
 
-/// The failed and the correct guesses that a node remembers.
+/// A node's counters of failed logins, and its cache of correct passwords.
 #[derive(Debug, Default)]
 pub struct Logins {
     counters: BTreeMap<Login, Counter>,
@@ -99,9 +103,9 @@ pub struct Logins {
 }
 
 impl Logins {
-    /// Decides about a guess. It counts as a failure until [`Logins::remember`] says otherwise, so a client that
-    /// disconnects before its check gains nothing. A repetition of the last guess is free, because many connections of
-    /// one client send the same password.
+    /// Decides how to handle a password guess. The guess counts as a failure until [`Logins::remember`] is called, so a
+    /// client gains nothing by disconnecting before the check. Repeating the last guess is not counted, because one
+    /// client's connections all send the same password.
     pub fn attempt(&mut self, login: &Login, guess: &Fingerprint, now: Duration) -> Attempt {
         if now >= self.next_sweep {
             self.counters.retain(|_, counter| counter.end > now);
@@ -118,8 +122,8 @@ impl Logins {
             None if self.counters_of(login.address, SITE_BITS) >= COUNTERS_PER_SITE => {
                 return Attempt::Throttled(FAILURE_INTERVAL);
             }
-            // A refusal would let many addresses block all others. The guess is not counted, so it always waits for its
-            // turn to be hashed.
+            // Rejecting here would let an attacker with many addresses lock out everyone else. The guess is not
+            // counted, so it must always queue to be hashed.
             None if self.counters.len() >= COUNTERS_MAX => return Attempt::Unknown,
             None => Counter::default(),
         };
@@ -132,7 +136,7 @@ impl Logins {
         Attempt::Unknown
     }
 
-    /// The counters of the network with the first `bits` of an address.
+    /// The number of failed-login counters in use by the network formed by the first `bits` of `address`.
     fn counters_of(&self, address: IpAddr, bits: u32) -> usize {
         let first = network(address, bits);
         self.counters
@@ -141,7 +145,7 @@ impl Logins {
             .count()
     }
 
-    /// Notes that a guess was correct.
+    /// Caches a password that proved correct, and stops counting the attempt as a failure.
     pub fn remember(&mut self, login: &Login, guess: Fingerprint, now: Duration) {
         if let Some(counter) = self.counters.get_mut(login).filter(|counter| counter.last == Some(guess)) {
             *counter = Counter { end: counter.end.saturating_sub(FAILURE_INTERVAL), last: None };
@@ -156,7 +160,7 @@ impl Logins {
         self.correct.insert(guess);
     }
 
-    /// The addresses with failures.
+    /// The client addresses with recent failed logins.
     pub fn failed(&self, now: Duration) -> Vec<FailedLogins> {
         let counters = Vec::from_iter(self.counters.iter().filter(|(_, counter)| counter.end > now));
         let describe = |of_address: &[(&Login, &Counter)]| {
@@ -216,8 +220,8 @@ mod tests {
         assert_eq!(refused, Some(COUNTERS_PER_SITE));
     }
 
-    /// An address has its share of the counters. When all are taken, other addresses still get a check, but no answer
-    /// without one.
+    /// Each address may use only some of the counters. When all counters are in use, other addresses can still log in,
+    /// but their passwords are always hashed.
     #[test]
     fn many_guessers_throttle_nobody_else() {
         let mut logins = Logins::default();

@@ -1,23 +1,24 @@
-//! Who may do what. The gateway asks this module before each operation; protocols only find out who calls.
+//! Accounts, authorization, quotas and auditing. The gateway consults this module before every operation; protocol
+//! handlers only establish who the caller is.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`acl`] | operations, resources, ACLs and their templates |
 //! | [`acl_index`] | all ACLs, and those that match a resource |
-//! | [`scope`] | the part of a principal's rights that a token has |
+//! | [`scope`] | the part of a principal's permissions that a token has |
 //! | [`token`] | API keys, tokens and tickets, and their secrets |
 //! | [`password`] | stored passwords |
-//! | [`logins`] | the limits on guessing them |
-//! | [`password_checks`] | the thread that hashes them, and its fair queue |
+//! | [`logins`] | the limits on guessing passwords |
+//! | [`password_checks`] | the thread that hashes passwords, and its fair queue |
 //! | [`accounts`] | users, tokens, ACLs and quotas as part of the metadata |
 //! | [`revision`] | whether a change concerns existing callers |
-//! | [`identity`] | what a credential proves, and what that allows |
+//! | [`identity`] | authenticated identities, and authorization |
 //! | [`entry`] | the stored forms of accounts |
 //! | [`principal`] | the names of callers |
 //! | [`quota`] | rates, and their meters |
 //! | [`audit`] | the queue of events for the audit topic |
 //! | [`outbox`] | the events that wait in the metadata |
-//! | [`error`] | why a caller is refused |
+//! | [`error`] | authentication, authorization and quota errors |
 
 pub mod accounts;
 pub mod acl;

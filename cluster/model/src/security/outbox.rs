@@ -1,6 +1,6 @@
-//! The audit outbox: a part of the metadata with the events that the audit topic does not have yet.
+//! The audit outbox: the part of the metadata that holds audit events until they are written to the audit topic.
 //!
-//! An event enters it in the same command as its change of the accounts. So no crash keeps the change and loses the
+//! An event is added by the same command that changes the accounts, so a crash cannot keep the change but lose the
 //! event.
 
 use rpds::RedBlackTreeMapSync as Map;
@@ -10,13 +10,13 @@ use uuid::Uuid;
 use super::audit::AuditKind;
 use super::principal::Principal;
 
-// All nodes must refuse the same events, so other limits need another cluster version.
-/// The weight of the events of one kind, and of one principal's share of them.
+// All nodes must reject the same events, so changing these limits requires a new cluster version.
+/// The size limits for the events of one kind: in total, and per principal.
 const KIND_BYTES_MAX: usize = 64 << 20;
 const OWNER_BYTES_MAX: usize = 8 << 20;
-/// The weight of one event. An event that the topic refuses would hold up all later ones.
+/// The maximum size of one event. An event that the audit topic rejected would block all later events.
 const EVENT_BYTES_MAX: usize = 4 << 20;
-/// About the memory of an event without its JSON.
+/// The estimated memory of an event, excluding its JSON.
 const ENTRY_BYTES: usize = 256;
 /// The first byte of an event's key in the store. The records of the accounts begin with other letters.
 const KEY_LETTER: u8 = b'e';
@@ -24,13 +24,13 @@ const KEY_LETTER: u8 = b'e';
 /// An event for the audit topic. It is part of the metadata log, so its fields are never renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// Its `event_id`, and the idempotency key of its write.
+    /// The `event_id`, which is also the idempotency key for writing the event.
     pub id: Uuid,
-    /// Its partition.
+    /// Determines the partition of the audit topic.
     pub kind: AuditKind,
-    /// The caller that has caused it.
+    /// The caller that caused the event.
     pub owner: Principal,
-    /// The value of its record.
+    /// The record value to write.
     pub json: String,
 }
 
@@ -40,23 +40,23 @@ impl AuditEvent {
     }
 }
 
-/// An event in the outbox, and its stored form.
+/// An audit event that is stored in the metadata until it has been written to the audit topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitingEvent {
-    /// The metadata version of its change.
+    /// The metadata version of the change that the event describes.
     pub version: u64,
     pub event: AuditEvent,
 }
 
 impl WaitingEvent {
-    /// Its key in the store: the letter, the partition (1 byte), and the version (8 bytes, big-endian).
+    /// The event's key in the store: a prefix letter, the partition (1 byte), and the version (8 bytes, big-endian).
     pub fn key(&self) -> Vec<u8> {
         [&[KEY_LETTER, self.event.kind as u8][..], &self.version.to_be_bytes()].concat()
     }
 }
 
-/// The waiting events. Each kind has its own limit, so that minted tokens take no room from the changes of
-/// administrators.
+/// The events waiting to be written. Each kind has its own limit, so that token events cannot crowd out administrators'
+/// changes.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AuditOutbox {
     queues: [Queue; AuditKind::ALL.len()],
@@ -76,7 +76,7 @@ impl Queue {
 }
 
 impl AuditOutbox {
-    /// Whether a key of the accounts in the store is that of an event.
+    /// Whether a key in the accounts' part of the store belongs to an audit event.
     pub fn is_key(key: &[u8]) -> bool {
         key.first() == Some(&KEY_LETTER)
     }

@@ -1,4 +1,4 @@
-//! Stored passwords.
+//! Hashes and verifies passwords, which are stored as SCRAM-SHA-256 credentials.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use ring::{digest, hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
 
-/// The most that Kafka allows for SCRAM.
+/// The number of PBKDF2 iterations: the maximum that Kafka allows for SCRAM.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
 
 /// Random bytes that differ for each password that was set.
@@ -26,22 +26,21 @@ pub struct Password {
 pub struct ScramParameters {
     /// The salt of PBKDF2.
     pub salt: Salt,
-    /// Its iterations.
+    /// The number of PBKDF2 iterations.
     pub iterations: u32,
 }
 
 impl Password {
-    /// What the password of an unknown user is compared with, so that the check takes as long as for a known one.
+    /// A dummy password to check against for an unknown user, so that the check takes as long as for a known user.
     pub const fn unknown(salt: Salt) -> Self {
         Self { salt, iterations: ITERATIONS, stored_key: [0; 32], server_key: [0; 32] }
     }
 
-    /// How it was hashed.
     pub fn parameters(&self) -> ScramParameters {
         ScramParameters { salt: self.salt, iterations: self.iterations.get() }
     }
 
-    /// The stored key that a client's proof for the messages `signed` stands for.
+    /// Recovers the stored key from a SCRAM client proof over the messages in `signed`.
     pub fn key_of_proof(&self, signed: &str, mut proof: [u8; 32]) -> [u8; 32] {
         let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.stored_key), signed.as_bytes());
         proof.iter_mut().zip(signature.as_ref()).for_each(|(byte, mask)| *byte ^= mask);
@@ -52,7 +51,7 @@ impl Password {
         self.stored_key == *stored_key
     }
 
-    /// Proves to a client that the node has its password.
+    /// Computes the SCRAM server signature, which proves to the client that the node has its credential.
     pub fn sign(&self, signed: &str) -> Vec<u8> {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.server_key), signed.as_bytes()).as_ref().to_vec()
     }
@@ -71,7 +70,8 @@ impl Password {
         Self { salt, iterations, stored_key: sha256(hmac::sign(&key, b"Client Key").as_ref()), server_key }
     }
 
-    /// Whether a check takes no longer than that of a password which was set here.
+    /// Whether this password hash uses at most the cluster's own number of PBKDF2 iterations. A hash with more is
+    /// rejected when accounts are imported, because it would be slower to check.
     pub(super) fn has_usual_cost(&self) -> bool {
         self.iterations <= ITERATIONS
     }
@@ -82,7 +82,8 @@ impl Password {
         Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key
     }
 
-    /// A quick hash of this password, its user and a guess. It is kept only in memory.
+    /// A fast hash of this stored password, its user and the submitted `text`, used to cache successful logins. It is
+    /// kept only in memory.
     pub fn fingerprint(&self, user: &str, text: &str) -> [u8; 32] {
         sha256(&[&self.salt[..], &sha256(user.as_bytes()), text.as_bytes()].concat())
     }

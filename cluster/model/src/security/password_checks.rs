@@ -1,12 +1,12 @@
-//! Hashes passwords on one thread, for all callers in turn.
+//! Hashes passwords on a single thread, which is shared fairly among callers.
 //!
 //! ```text
 //!   user at an address ─> address ─> site ─┬─> thread
 //!                           administrator ─┘
 //! ```
 //!
-//! Each lane is first in, first out, and lets one hash at a time into the next lane. So a site with a thousand waiting
-//! hashes delays the login of another site by one hash.
+//! Each stage is a FIFO that lets one hash at a time into the next stage. A site (an IPv4 address or an IPv6 /48
+//! network) with a thousand waiting hashes therefore delays another site's login by only one hash.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,10 +19,10 @@ use super::logins::{Login, Logins, SITE_BITS, network};
 use super::principal::Principal;
 use crate::tasks::run_blocking;
 
-/// The hashes that wait in a first lane.
+/// The maximum number of passwords waiting to be hashed for one user at one address, or for one administrator.
 const WAITING_MAX: usize = 64;
-/// The checks that wait in any lane: of one address, of one site, and all. An audited request outlasts its connection,
-/// so the limit on connections does not bound them.
+/// The limits on waiting password checks: per address, per site (an IPv4 address or an IPv6 /48 network), and in total.
+/// The connection limit does not bound them, because an audited request continues after its connection closes.
 const ADDRESS_CHECKS_MAX: usize = 256;
 const SITE_CHECKS_MAX: usize = 1_024;
 const CHECKS_MAX: usize = 16_384;
@@ -38,14 +38,14 @@ enum FifoId {
 
 #[derive(Debug, Default)]
 struct Fifo {
-    /// Tokio's mutex is first in, first out.
+    /// The lock held by the caller at the front of the FIFO. Tokio's mutex serves its waiters in order.
     front: Arc<tokio::sync::Mutex<()>>,
     places: usize,
 }
 
 type Fifos = Arc<Mutex<BTreeMap<FifoId, Fifo>>>;
 
-/// A place in a lane. The lane is removed with its last place.
+/// A password check's place in a waiting line (FIFO). The FIFO is removed when its last slot is dropped.
 struct FifoSlot {
     fifos: Fifos,
     id: FifoId,
@@ -53,7 +53,7 @@ struct FifoSlot {
 }
 
 impl FifoSlot {
-    /// `None` if the lane has `places_max` places already.
+    /// Takes a slot. Returns `None` if the FIFO already has `places_max` slots in use.
     fn take(fifos: &Fifos, id: FifoId, places_max: usize) -> Option<Self> {
         Some(fifos.lock().entry(id.clone()).or_default()).filter(|fifo| fifo.places < places_max)?.places += 1;
         Some(Self { fifos: Arc::clone(fifos), id, front: None })
@@ -71,12 +71,13 @@ impl Drop for FifoSlot {
     }
 }
 
-/// Limits the time that a node spends on passwords, and the speed of guessing.
+/// Hashes passwords one at a time, which limits both the CPU time spent on them and the speed of guessing.
 #[derive(Debug, Default)]
 pub struct PasswordChecks {
     logins: Mutex<Logins>,
     fifos: Fifos,
-    /// Each check has a place here for all shared lanes that it will pass.
+    /// Counts the waiting password checks per address, per network and in total, so that excess checks can be rejected
+    /// before they queue.
     admitted: Fifos,
 }
 
@@ -85,7 +86,8 @@ impl PasswordChecks {
         self.logins.lock()
     }
 
-    /// Runs the check of a guess in its turn. `None` if too many wait.
+    /// Queues a password check and runs it. Returns `None` if the limit on waiting checks is reached for this user and
+    /// address, for the address, for its network, or for the node.
     pub async fn check(&self, login: Login, check: impl FnOnce() -> bool + Send + 'static) -> Option<bool> {
         let shared = [FifoId::Address(login.address), FifoId::Site(network(login.address, SITE_BITS)), FifoId::Thread];
         let limits = shared.iter().zip([ADDRESS_CHECKS_MAX, SITE_CHECKS_MAX, CHECKS_MAX]);
@@ -95,7 +97,8 @@ impl PasswordChecks {
         self.run(FifoId::Login(login), &shared, check).await
     }
 
-    /// Runs the hash of a new password in its turn. `None` if too many of the same administrator wait.
+    /// Queues the hashing of a new password and runs it. Returns `None` if the same administrator already has
+    /// `WAITING_MAX` passwords waiting.
     pub async fn hash<T: Send + 'static>(
         &self,
         administrator: Principal,
@@ -115,7 +118,7 @@ impl PasswordChecks {
             places.push(self.reach_front(id.clone(), usize::MAX).await?);
         }
 
-        // The job has the places, because it goes on if its client disconnects.
+        // The job owns the slots, because it keeps running if its client disconnects.
         let job = move || {
             let _places = places;
             hash()
@@ -123,7 +126,8 @@ impl PasswordChecks {
         run_blocking(job).await.ok()
     }
 
-    /// Waits for the front of a lane. `None` if the lane has `places_max` places already.
+    /// Waits until the caller is at the front of a FIFO. Returns `None` if the FIFO already has `places_max` slots in
+    /// use.
     async fn reach_front(&self, id: FifoId, places_max: usize) -> Option<FifoSlot> {
         let mut place = FifoSlot::take(&self.fifos, id, places_max)?;
         let front = Arc::clone(&self.fifos.lock().get(&place.id)?.front);

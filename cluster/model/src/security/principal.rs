@@ -1,4 +1,4 @@
-//! The names of callers.
+//! Principals: the names of users and user groups, as used in ACLs and quotas.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -16,8 +16,8 @@ const NAME_BYTES_MAX: usize = 512;
 pub struct Principal(Cow<'static, str>);
 
 impl Principal {
-    /// A caller of a node that needs no credentials. The name is Kafka's. Producer ids in existing logs are hashed with
-    /// it, so it must not change.
+    /// The principal of callers on a node that requires no credentials, named as in Kafka. Producer ids in existing
+    /// logs are hashed with it, so it must not change.
     pub const ANONYMOUS: Self = Self(Cow::Borrowed("User:ANONYMOUS"));
     /// The node itself. Only the node writes to internal topics.
     pub const NODE: Self = Self(Cow::Borrowed("Node"));
@@ -40,7 +40,7 @@ impl Principal {
     }
 
     /// The principal of a user in the metadata: 1 to 64 letters, digits, `.`, `_`, `@` or `-`, not only dots. Names
-    /// from issuers and certificates have `/` or `=`, so they differ from these.
+    /// from issuers and certificates have `/` or `=`, so they never collide with a local user's name.
     pub fn local_user(name: &str) -> Option<Self> {
         let is_plain =
             name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte));
@@ -52,17 +52,16 @@ impl Principal {
         Self::parse(&format!("{GROUP}{name}"))
     }
 
-    /// The name with its type.
+    /// The full name, such as `User:alice`.
     pub fn name(&self) -> &str {
         &self.0
     }
 
-    /// The name without its type.
+    /// The name without the `User:` or `Group:` prefix.
     pub fn short_name(&self) -> &str {
         self.0.split_once(':').map_or(&self.0, |(_, name)| name)
     }
 
-    /// Whether it names a group.
     pub fn is_group(&self) -> bool {
         self.0.starts_with(GROUP)
     }

@@ -1,4 +1,4 @@
-//! Rates, and the meters that enforce them on this node.
+//! Quotas, and the meters that enforce them on this node.
 //!
 //! Each rate allows a burst of one second. Bytes are counted after a request was admitted, so a large request succeeds
 //! and delays the next.
@@ -12,37 +12,39 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// A monotonic time or a duration, in nanoseconds. Each request computes with several, and a `Duration` takes more
-/// instructions.
+/// A monotonic time or a duration, in nanoseconds. Every request does arithmetic on several of these, which would take
+/// more instructions with `Duration`.
 type Nanos = u64;
 
 const SECOND: Nanos = 1_000_000_000;
 const BURST: Nanos = SECOND;
-/// The requests by which endings may exceed a quota. Without a limit, a caller could flood the coordinators with them.
+/// The number of requests by which commits, aborts and similar requests may exceed a quota. Without a limit, a caller
+/// could flood the coordinators with them.
 const OVERDRAFT: u64 = 100;
-/// Unused meters are removed when there are at least this many.
+/// The number of quota meters at which the node starts removing unused ones.
 const METERS_KEPT_MIN: usize = 1_024;
 
-/// The limits of a principal or a token on each node; `None` is no limit. It is stored in the metadata.
+/// The quota of a principal or a token, enforced separately on each node. `None` means unlimited. It is stored in the
+/// metadata.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rate {
-    /// Requests in a second. A frame that produces, subscribes or joins is a request.
+    /// Requests per second. A WebSocket frame that produces, subscribes or joins counts as a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requests_per_second: Option<NonZeroU64>,
-    /// Bytes of request bodies in a second, as they are sent.
+    /// Request body bytes per second, as transmitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_in_per_second: Option<NonZeroU64>,
-    /// Bytes of response bodies in a second, as they are sent.
+    /// Response body bytes per second, as transmitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_out_per_second: Option<NonZeroU64>,
-    /// Requests, streams and sockets at a time.
+    /// Concurrent requests, streams and sockets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<NonZeroU64>,
 }
 
 impl Rate {
-    /// Whether it limits nothing.
+    /// Whether no limit is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -57,7 +59,7 @@ pub enum QuotaKind {
     BytesIn,
     /// Sent bytes in a second.
     BytesOut,
-    /// Requests at a time.
+    /// Concurrent requests.
     InFlight,
     /// Wrong passwords of one user from one address.
     FailedLogins,
@@ -66,7 +68,7 @@ pub enum QuotaKind {
 }
 
 impl QuotaKind {
-    /// The name in JSON.
+    /// The quota's name in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Requests => "requests_per_second",
@@ -88,23 +90,25 @@ pub enum Direction {
     Out,
 }
 
-/// How quotas treat a request. Both kinds are counted.
+/// Whether a request may exceed a quota. Both kinds count towards the usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestKind {
-    /// Each limit can refuse it.
+    /// A request that any quota can reject.
     Ordinary,
-    /// A request for which others wait, such as the commit of a transaction. Only a flood of them is refused.
+    /// A request that other clients are waiting for, such as a transaction commit. Byte quotas do not reject it, and it
+    /// may exceed the request rate and concurrency quotas by 100 requests (`OVERDRAFT`).
     Ending,
 }
 
-/// What one principal or token has used.
+/// Tracks one principal's or token's usage against its quota.
 #[derive(Debug)]
 pub struct Meter {
     rate: Rate,
     used: Mutex<MeterUsage>,
 }
 
-/// For each rate, the monotonic time at which it would have allowed all that was used.
+/// The usage of each rate limit, stored as the monotonic time until which the quota is used up. At 100 requests per
+/// second, for example, each request moves that time forward by 10 ms.
 #[derive(Debug, Default)]
 struct MeterUsage {
     requests: Nanos,
@@ -117,12 +121,13 @@ fn nanos(time: Duration) -> Nanos {
     Nanos::try_from(time.as_nanos()).unwrap_or(Nanos::MAX)
 }
 
-/// The product is exact for amounts up to 18 GB, which is more than any body has.
+/// Charges `amount` to a quota that is used up until the time `until`, and returns the new time. For example, 500 bytes
+/// at 1,000 bytes per second add 0.5 s. The arithmetic is exact up to 18 GB, which is larger than any body.
 fn after(until: Nanos, now: Nanos, amount: u64, rate: Option<NonZeroU64>) -> Nanos {
     until.max(now).saturating_add(rate.map_or(0, |rate| amount.saturating_mul(SECOND) / rate))
 }
 
-/// How long a request has to wait, and for which limit. A longer wait is the greater refusal.
+/// How long a rejected request must wait, and for which quota. Values are ordered by the length of the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Refusal {
     pub retry_after: Duration,
@@ -138,21 +143,22 @@ impl Meter {
     }
 }
 
-/// The meters of one caller: that of its principal, then those of its tokens from parent to child. So the locks are
-/// always taken in one order.
+/// The quota meters that apply to one caller: first its principal's, then its tokens' from parent to child. This fixed
+/// order means that their locks are always taken in the same order.
 pub type MeterChain = Arc<[Arc<Meter>]>;
 
-/// Counts a request in all meters, or in none. With `holds`, it is in flight until the result is dropped.
+/// Counts a request in all meters, or in none. If `holds` is set, the request counts as in flight until the result is
+/// dropped.
 ///
 /// # Errors
-/// The limit that keeps the request waiting for the longest time, and that time.
+/// The quota that requires the longest wait, and that wait.
 pub fn admit(meters: &MeterChain, now: Duration, kind: RequestKind, holds: bool) -> Result<InFlight, Refusal> {
     count_request(meters, nanos(now), kind, holds, None)?;
     Ok(InFlight(holds.then(|| Arc::clone(meters))))
 }
 
-/// The recursion keeps each meter locked until the later ones have decided. `refusal` is the longest one of the earlier
-/// meters.
+/// Counts a request against every quota in the chain, unless one rejects it. The recursion keeps each meter locked
+/// until the later ones have decided. `refusal` is the longest wait that an earlier meter requires.
 fn count_request(
     meters: &[Arc<Meter>],
     now: Nanos,
@@ -199,13 +205,13 @@ pub fn count_in_flight(meters: &MeterChain) -> InFlight {
     InFlight(Some(Arc::clone(meters)))
 }
 
-/// The bytes that the lowest rate allows in `time`.
+/// The number of bytes that the strictest of these quotas allows in `time`.
 pub fn bytes_within(meters: &[Arc<Meter>], direction: Direction, time: Duration) -> usize {
     let lowest = meters.iter().filter_map(|meter| meter.bytes_per_second(direction)).min();
     lowest.and_then(|rate| usize::try_from(rate.get().saturating_mul(time.as_secs())).ok()).unwrap_or(usize::MAX)
 }
 
-/// Counts bytes. Returns how long a stream has to pause to keep to all rates.
+/// Counts bytes against the quotas. Returns how long a stream must pause to stay within all of them.
 pub fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes: u64) -> Duration {
     let now = nanos(now);
     let count = |meter: &Arc<Meter>| {
@@ -221,17 +227,18 @@ pub fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes:
     Duration::from_nanos(latest.saturating_sub(now.saturating_add(BURST)))
 }
 
-/// Decides when work that the node does for a user, such as a push, continues under the user's quota.
+/// Decides when background work for a user, such as a push, may continue under the user's quota.
 ///
-/// It normally waits until the user has no debt. Clients that retry at exactly that time would starve it, so it also
-/// continues after twice the debt that it first found.
+/// The work normally waits until the user's *debt*, the time needed to get back within the quota, is zero. Clients that
+/// retry at exactly that moment would starve it, so it also continues after twice the initial debt plus one second.
 #[derive(Debug, Default)]
 pub struct QuotaWait {
     deadline: Option<Instant>,
 }
 
 impl QuotaWait {
-    /// Whether the next round of work may start. `debt` is the result of [`charge`].
+    /// Whether background work may continue. `debt` is the time until the user is back within its quota, as returned by
+    /// [`charge`].
     pub fn allows(&mut self, debt: Duration, now: Instant) -> bool {
         let deadline = self.deadline.unwrap_or(now + 2 * debt + Duration::from_secs(1));
         self.deadline = (!debt.is_zero() && now < deadline).then_some(deadline);
@@ -260,7 +267,7 @@ impl Drop for InFlight {
     }
 }
 
-/// The meters of a node, by owner and rate. So a changed quota begins with nothing used.
+/// A node's meters, keyed by owner and rate. Changing a quota therefore resets its usage.
 #[derive(Debug, Default)]
 pub struct Meters(Mutex<MeterTable>);
 

@@ -1,20 +1,21 @@
-//! Tells whether the rights of existing callers may have changed.
+//! Detects whether the permissions of existing callers may have changed.
 
 use std::sync::Arc;
 
-/// A mark that the accounts keep while only tokens are minted and tickets are used. Those changes are frequent, and
-/// concern no other caller. Each default value is a new mark. It is not stored.
+/// An in-memory marker that is replaced when the accounts change, so that callers know when to check their permissions
+/// again. Creating a token or using a ticket does not replace it, because those changes are frequent and affect no
+/// other caller. Every default value is a distinct revision.
 #[derive(Debug, Clone, Default)]
 pub struct Revision(Arc<()>);
 
 impl Revision {
-    /// Whether both are the same mark.
+    /// Whether both are the same revision.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-/// Equal accounts have different marks on different nodes, so a comparison of accounts ignores it.
+/// Equal accounts have different revisions on different nodes, so comparisons of accounts ignore the revision.
 impl PartialEq for Revision {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -30,34 +30,34 @@ impl NamePattern {
         }
     }
 
-    /// Whether it matches all names that `other` matches.
+    /// Whether this pattern matches every name that `other` matches.
     pub(super) fn covers(&self, other: &Self) -> bool {
         !matches!((self, other), (Self::Name(_), Self::Prefix(_))) && self.matches(other.text())
     }
 }
 
-/// What each record that a token writes must have.
+/// Constraints on every record that a token writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteRule {
-    /// The key, or its prefix.
+    /// The required key or key prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<NamePattern>,
-    /// The node adds these headers.
+    /// The headers that the node adds to every record written with the token.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
 }
 
 impl WriteRule {
-    /// The key with which a record is written.
+    /// Checks a record against the rule, and returns the key to write it with.
     ///
     /// # Errors
-    /// A sentence about the rule that the record breaks.
+    /// A message that describes the violated constraint.
     pub fn check<'r>(
         &'r self,
         key: Option<&'r [u8]>,
         mut header_names: impl Iterator<Item = &'r str>,
     ) -> Result<Option<&'r [u8]>, String> {
-        // Readers of HTTP headers, and people, do not tell the cases apart.
+        // Ignore case, as HTTP clients and people do when they read header names.
         let own = |name: &str| self.headers.keys().find(|own| own.eq_ignore_ascii_case(name));
         if let Some(name) = header_names.find_map(own) {
             return Err(format!("the node sets the header '{name}' for this token, so a record cannot have it"));
@@ -73,7 +73,7 @@ impl WriteRule {
         }
     }
 
-    /// Whether each record that is written under `other` has what this rule asks for.
+    /// Whether every record written under `other` also satisfies this rule.
     fn covers(&self, other: &Self) -> bool {
         let has_key = |own: &NamePattern| other.key.as_ref().is_some_and(|other| own.covers(other));
         self.key.as_ref().is_none_or(has_key)
@@ -86,33 +86,31 @@ impl WriteRule {
     }
 }
 
-/// Operations, and the resources on which they may be done. It is stored in the metadata.
+/// Restricts a token to certain operations and resources. It is stored in the metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
-    /// The operations. They imply others as in ACLs.
+    /// The operations that the token may perform. As in ACLs, an operation also allows those that it implies, such as
+    /// `describe`.
     pub actions: Vec<Operation>,
-    /// The topics.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topics: Vec<NamePattern>,
-    /// The groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<NamePattern>,
-    /// The transactional ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transactional_ids: Vec<NamePattern>,
     /// Whether the operations apply to the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// What its records must have.
+    /// Constraints on the records that the token writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<WriteRule>,
-    /// It reads only records for which this CEL expression is true.
+    /// The token can read only records for which this CEL expression is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
 }
 
 impl Scope {
-    /// Whether it has a rule for single records.
+    /// Whether the scope restricts which records the token may write (`writes`) or read (`filter`).
     pub fn binds_records(&self) -> bool {
         self.writes.is_some() || self.filter.is_some()
     }

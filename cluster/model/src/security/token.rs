@@ -14,9 +14,9 @@ use super::scope::{Scope, WriteRule};
 const PREFIX: &str = "tg_";
 const TIME_DIGITS: usize = 8;
 const RANDOM_BYTES: usize = 24;
-/// An expired token is kept for so long, so that its caller is told that it has expired.
+/// An expired token is kept for this long, so that its caller can be told that it has expired.
 const KEPT_MS: i64 = 600_000;
-/// About the memory of a token without its texts, and of a text without its characters.
+/// The estimated memory of a token excluding its strings, and the overhead of each string.
 const TOKEN_BYTES: usize = 800;
 const TEXT_BYTES: usize = 48;
 
@@ -42,12 +42,13 @@ impl fmt::Display for TokenId {
     }
 }
 
-/// What a client presents: `tg_`, then in hexadecimal digits the second of its creation (8) and 192 random bits (48).
+/// The secret that a client presents: `tg_`, the creation time in seconds (8 hex digits), and 192 random bits (48 hex
+/// digits).
 #[derive(Clone, PartialEq, Eq)]
 pub struct TokenSecret(String);
 
 impl TokenSecret {
-    /// A text without the secrets in it, for a log.
+    /// Replaces any token secrets in `text`, so that it can be logged.
     pub fn redact(text: &str) -> String {
         let mut parts = text.split(PREFIX);
         let mut redacted = parts.next().unwrap_or_default().to_owned();
@@ -66,26 +67,26 @@ impl TokenSecret {
         Self(text)
     }
 
-    /// The secret of this token's reusable ticket. Only the token's holder can compute it, and it says nothing about
-    /// the token.
+    /// Derives from this token the secret of a reusable ticket, a credential that is valid only for `path`. Only the
+    /// token's holder can compute it, and it reveals nothing about the token.
     pub fn ticket_for(&self, path: &str, created_at: Timestamp) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
         let tag = hmac::sign(&key, format!("ticket {} {path}", created_at.millis()).as_bytes());
         Self::new(created_at, std::array::from_fn(|index| tag.as_ref()[index]))
     }
 
-    /// `None` if the text has another form.
+    /// Returns `None` if `text` is not a well-formed secret.
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(PREFIX).filter(|digits| digits.len() == TIME_DIGITS + 2 * RANDOM_BYTES)?;
         digits.bytes().all(|byte| byte.is_ascii_hexdigit()).then(|| Self(text.to_owned()))
     }
 
-    /// The text for the client.
+    /// The secret in plain text, to be returned to the client.
     pub fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// The id of its token.
+    /// The public id of the token that this secret belongs to.
     pub fn id(&self) -> TokenId {
         TokenId::of(&self.hash())
     }
@@ -94,7 +95,7 @@ impl TokenSecret {
         sha256(self.0.as_bytes())
     }
 
-    /// The time between `now` and the creation that the secret states, in seconds, in either direction.
+    /// The absolute difference between `now` and the creation time embedded in the secret.
     pub fn age_seconds(&self, now: Timestamp) -> u64 {
         let created = i64::from_str_radix(&self.0[PREFIX.len()..][..TIME_DIGITS], 16).unwrap_or_default();
         created.abs_diff((now.millis() / 1_000) & 0xffff_ffff)
@@ -115,22 +116,22 @@ pub enum TokenKind {
     Key,
     /// A token that a caller has made for its own principal.
     Token,
-    /// It stands for its caller in one request.
+    /// A credential that authenticates its creator for a single request.
     Ticket {
-        /// The path of that request.
+        /// The only path for which the ticket is valid.
         path: String,
-        /// The latest time for that request.
+        /// The latest time at which the ticket can be used.
         redeem_by: Timestamp,
     },
-    /// It stands for its caller in any number of requests to one path.
+    /// A credential that authenticates its creator for any number of requests to one path.
     ReusableTicket {
-        /// The path of those requests.
+        /// The only path for which the ticket is valid.
         path: String,
     },
 }
 
 impl TokenKind {
-    /// The only path that a ticket opens; `None` for a key or a token.
+    /// The only URL path for which a ticket is valid; `None` for an API key or a token.
     pub fn path(&self) -> Option<&str> {
         match self {
             Self::Ticket { path, .. } | Self::ReusableTicket { path } => Some(path),
@@ -139,55 +140,51 @@ impl TokenKind {
     }
 }
 
-/// A key, a token or a ticket, as the metadata stores it.
+/// An API key, a token or a ticket (a credential for a single URL path), as the metadata stores it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     pub hash: [u8; 32],
-    /// Its kind.
     pub kind: TokenKind,
-    /// Its user.
     pub principal: Principal,
-    /// The groups that an issuer has stated for the user.
+    /// The user's groups according to an external identity provider.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
-    /// A label for people.
+    /// A human-readable label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The token that has minted it. Revoking that one revokes this one.
+    /// The token that minted this token. Revoking the parent also revokes this token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<TokenId>,
-    /// The salt of the password that has minted it. Changing the password revokes the token.
+    /// The salt of the password with which the token was minted. Changing the password revokes the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Salt>,
-    /// The time of its creation.
     pub created_at: Timestamp,
-    /// The first time at which it is not valid; `None` for never.
+    /// When the token expires; `None` if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
-    /// What it is limited to; `None` for all rights of its user.
+    /// Restricts the token's permissions; `None` grants all of its user's permissions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
-    /// The limits for it and all tokens that it mints, together.
+    /// The combined quota of this token and all tokens that it mints.
     #[serde(default, skip_serializing_if = "Rate::is_empty")]
     pub rate: Rate,
-    /// Whether it may mint tokens.
+    /// Whether the token may create other tokens.
     pub can_mint: bool,
 }
 
 impl Token {
-    /// Its public name.
     pub fn id(&self) -> TokenId {
         TokenId::of(&self.hash)
     }
 
-    /// Whether the console or `tidegate login` has made it.
+    /// Whether the token was created by the console or by `tidegate login`.
     pub fn is_sign_in(&self) -> bool {
         self.kind == TokenKind::Token
             && self.scope.is_none()
             && matches!(self.name.as_deref(), Some("session" | "login"))
     }
 
-    /// The time from which the creation of another token removes it.
+    /// When the expired token becomes eligible for removal, which happens when another token is created.
     pub(super) fn removed_at(&self) -> Option<Timestamp> {
         match self.kind {
             TokenKind::Ticket { redeem_by, .. } => Some(redeem_by),
@@ -197,7 +194,8 @@ impl Token {
         }
     }
 
-    /// About its memory, in bytes. All nodes refuse a token by this number, so it is part of the cluster version.
+    /// The token's estimated memory, in bytes. All nodes must reject the same tokens, so changing this estimate
+    /// requires a new cluster version.
     pub(super) fn weight(&self) -> usize {
         let lists = self.scope.iter().flat_map(|scope| [&scope.topics, &scope.groups, &scope.transactional_ids]);
         let patterns = lists.flatten().map(|pattern| pattern.text());

@@ -1,4 +1,4 @@
-//! Compaction while clients append, fetch and trim, while topics are deleted, and while the node stops.
+//! Tests compaction while clients append, fetch and trim, while topics are deleted, and while the node stops.
 
 use super::*;
 use crate::NewRecord;

@@ -1,4 +1,4 @@
-//! When records are synced, by `acks`, `durability` and `flush.ms`.
+//! Tests how `acks`, `durability` and `flush.ms` determine when records are synced.
 
 use std::collections::BTreeSet;
 
@@ -130,8 +130,8 @@ async fn records_are_synced_after_flush_ms() {
     node.stop().await;
 }
 
-/// A next coordinator would give the member only its session timeout for these records, and then pass them to another
-/// member.
+/// Without the sync, a new coordinator would give the member only its session timeout to process these records, and
+/// would then deliver them to another member.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_member_gets_records_only_after_a_sync() {
     let node = Node::start(Faulty::new()).await;

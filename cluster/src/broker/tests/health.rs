@@ -1,4 +1,4 @@
-//! The node's health when a disk fails, a log is damaged, or the disk is full.
+//! Tests the node's health report when a disk fails, a log is damaged, or the disk is full.
 
 use super::*;
 use crate::faults::{Availability, FaultKind};
@@ -104,7 +104,7 @@ async fn a_partition_recovers_without_a_restart() {
         };
         tokio::time::timeout(LONG, come).await.unwrap();
     };
-    until(&|| node.broker.health().faults[0].detail.contains("could not be written anew")).await;
+    until(&|| node.broker.health().faults[0].detail.contains("could not be rewritten")).await;
     assert_eq!(node.produce(&topic, &["refused"]).await.unwrap_err().code(), ErrorCode::StorageFailed);
     assert_eq!(node.read_all(&topic).await, ["kept"]);
     node.disk.set_plan(FaultPlan { seed: 1, ..FaultPlan::default() });

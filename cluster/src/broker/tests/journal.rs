@@ -1,4 +1,4 @@
-//! A broker with a journal, and writes that run during a sync.
+//! Tests a broker with a journal (write-ahead log), and writes that overlap with a sync.
 
 use super::replication::cluster::until;
 use super::*;
@@ -116,7 +116,7 @@ async fn large_appends_are_written_during_a_sync() {
         let topic = node.topic("t", &[]).await;
         let value = "x".repeat(200_000);
         let partition = node.broker.partitions().leading(&topic, PartitionIndex::new(0)).unwrap();
-        // The first sync of a log also writes its manifest, so no append runs beside it.
+        // The first sync of a log also writes its manifest, so no append overlaps with it.
         acknowledged(vec![node.send(&topic, &[&value], Acks::All).unwrap()]).await;
 
         node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });

@@ -1,4 +1,4 @@
-//! The only replica of a partition has lost its records. It never begins again at offset 0 by itself.
+//! Tests that a partition whose only replica has lost its records never restarts at offset 0 by itself.
 
 use futures_util::future::BoxFuture;
 use tidegate_model::metadata::command::{Command, CommandResult};

@@ -1,4 +1,4 @@
-//! Transactions in one partition, without a coordinator: what readers get, and what is kept.
+//! Tests transactions in one partition, without a coordinator: which records readers receive, and which are retained.
 
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::marker::Marker;
@@ -113,7 +113,7 @@ async fn readers_get_only_committed_records() {
     node.stop().await;
 }
 
-/// An abort does not end a long poll, but the answer passes it. A commit ends the poll.
+/// An abort does not complete a long poll, but the response skips the aborted records. A commit completes the poll.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_records_end_a_wait() {
     let node = Node::start(Faulty::new()).await;
@@ -156,7 +156,7 @@ async fn open_transactions_are_kept() {
     node.stop().await;
 }
 
-/// A partition without room for appends still takes markers.
+/// A partition whose append queue is full still accepts markers.
 #[tokio::test(flavor = "multi_thread")]
 async fn markers_pass_a_full_queue() {
     let node = Node::start(Faulty::new()).await;

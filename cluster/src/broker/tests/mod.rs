@@ -1,4 +1,4 @@
-//! Brokers in this process, on disks with planned faults.
+//! Tests in-process brokers on simulated disks with injected faults.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -86,10 +86,10 @@ fn config() -> BrokerConfig {
         roles: crate::Roles::BOTH,
         rack: None,
         disk_threads: 2,
-        // Not during a test: some tests count the operations of the disk.
+        // Never fires during a test, because some tests count disk operations.
         checkpoint_interval: Duration::from_secs(3_600),
         recovery_threads: 2,
-        // Not during a test: tests apply retention and compaction themselves.
+        // Never fires during a test, because tests run retention and compaction themselves.
         retention_check_interval: Duration::from_secs(3_600),
         compaction_backoff: Duration::from_secs(3_600),
         compaction_memory: 1 << 20,
@@ -97,7 +97,7 @@ fn config() -> BrokerConfig {
         scan_bytes_per_second: 0,
         scan_pause: Duration::ZERO,
         producer_expiration: PRODUCER_EXPIRATION,
-        // Not during a test: tests of faults look at the failed partitions.
+        // Never fires during a test, because fault tests inspect the failed partitions.
         repair_backoff: Duration::from_secs(36_000),
         journal_bytes: 0,
         idempotency_memory: IDEMPOTENCY_MEMORY,

@@ -1,4 +1,4 @@
-//! Producing through the gateway: what is written, and that nothing is written otherwise.
+//! Tests producing through the gateway: accepted requests are written, and rejected requests write nothing.
 
 use tidegate_types::record::Header;
 use tidegate_types::{BatchBuilder, Codec, Encoding, Limits, RecordSetBuilder};
@@ -102,7 +102,8 @@ async fn a_bad_record_writes_nothing_anywhere() {
     node.stop().await;
 }
 
-/// A retry is found although its topic has got a rule that it breaks. Other requests are held to the rule.
+/// A retry is recognised as a duplicate even if it violates a rule that was added to the topic after the original
+/// request. New requests must satisfy the rule.
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_are_found_before_rules_apply() {
     let node = Node::start(Faulty::new()).await;
@@ -175,8 +176,8 @@ async fn a_failed_sync_acknowledges_nothing() {
     node.stop().await;
 }
 
-/// The encoded records of a request that may be divided have a limit, because each can repeat headers that the request
-/// has once.
+/// The encoded size of a request that may be split into batches is limited, because every record can repeat headers
+/// that appear only once in the request.
 #[tokio::test(flavor = "multi_thread")]
 async fn divided_requests_have_bounded_memory() {
     let limits = Limits { partition_in_flight_bytes: 10_000, ..Limits::default() };
@@ -192,8 +193,8 @@ async fn divided_requests_have_bounded_memory() {
     node.stop().await;
 }
 
-/// A request that may be divided is written in order, whatever its size is. If a crash cuts its write, a retry writes
-/// the rest.
+/// A request that may be split into batches is written in order, whatever its size. If a crash interrupts the write, a
+/// retry writes the rest.
 #[tokio::test(flavor = "multi_thread")]
 async fn divided_requests_are_completed_after_a_crash() {
     let values: Vec<String> = (0..60).map(|n| format!("{n:0100}")).collect();
@@ -257,7 +258,7 @@ async fn internal_topics_belong_to_the_node() {
     node.stop().await;
 }
 
-/// A small batch that unpacks to more than a batch may have stays compressed, whatever codec the topic wants.
+/// A small batch that would exceed the batch size limit when decompressed stays compressed, whatever the topic's codec.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_expands_too_much_stays_compressed() {
     let node = Node::start(Faulty::new()).await;

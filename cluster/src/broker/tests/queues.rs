@@ -1,4 +1,4 @@
-//! Queues on a disk that loses power, and beside retention.
+//! Tests queues across power failures and together with retention.
 
 use tidegate_machines::coordinator::{Answer, CallBatch, StateMachine as _};
 use tidegate_machines::queues::QueueCoordinator;
@@ -55,7 +55,7 @@ impl Node {
     }
 }
 
-/// The power is cut right after each answer.
+/// The power is cut right after each response.
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_and_acknowledgements_survive_a_power_cut() {
     let mut node = Node::start(Faulty::new()).await;
@@ -76,7 +76,7 @@ async fn leases_and_acknowledgements_survive_a_power_cut() {
     node.stop().await;
 }
 
-/// A worker gets no lease that the disk does not have.
+/// A worker receives a lease only after the lease is on disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_waits_for_its_sync() {
     let node = Node::start(Faulty::new()).await;
@@ -129,7 +129,7 @@ async fn retention_waits_for_open_records() {
     node.stop().await;
 }
 
-/// Retention also waits for the redriven records of a topic that has had the dead letters before.
+/// Retention also waits for redriven records in a queue's previous dead-letter topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_waits_for_an_earlier_dead_letter_topic() {
     let node = Node::start(Faulty::new()).await;
@@ -151,7 +151,7 @@ async fn retention_waits_for_an_earlier_dead_letter_topic() {
     node.stop().await;
 }
 
-/// A dying record that cannot be copied is reported as lost.
+/// A record that cannot be copied to the dead-letter topic is reported as lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_record_does_not_block_dead_lettering() {
     let node = Node::start(Faulty::new()).await;
@@ -173,7 +173,7 @@ async fn a_damaged_record_does_not_block_dead_lettering() {
     node.stop().await;
 }
 
-/// Records that compaction has removed are counted. A receive does not go through all of them after its time.
+/// Records removed by compaction are counted. A receive stops working through them when its time is up.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receive_ends_among_compacted_records() {
     let node = Node::start(Faulty::new()).await;
@@ -191,7 +191,7 @@ async fn a_receive_ends_among_compacted_records() {
     node.stop().await;
 }
 
-/// The machine of a coordinator, whose steps a test makes itself.
+/// A coordinator's state machine, which the test drives one call batch at a time.
 struct Machine {
     machine: QueueCoordinator,
     batch: CallBatch<<QueueCoordinator as tidegate_machines::coordinator::StateMachine>::Record>,
@@ -199,7 +199,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// It has a queue with so many records.
+    /// Creates a state machine with one queue of `records` records.
     async fn with(records: u64) -> Self {
         let node = Node::start(Faulty::new()).await;
         node.queue(&*node.topic("t", &[]).await).await;
@@ -236,7 +236,7 @@ impl Machine {
         own
     }
 
-    /// One step with one call, during which other calls keep waiting.
+    /// Runs a batch of one call, as if other calls were still waiting.
     fn call(&mut self, call: QueueCall) -> Result<Answer<Reply>, Error> {
         let answer = self.machine.answer(Call::Queue { id: self.id, call: Box::new(call) }, &mut self.batch);
         self.machine.finish(&mut self.batch);

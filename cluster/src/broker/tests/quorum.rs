@@ -1,4 +1,4 @@
-//! A metadata quorum in memory, for up to three brokers. A test decides what each broker sees of it.
+//! An in-memory metadata quorum for tests with up to three brokers. The test controls which changes each broker sees.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Fetching the file ranges of stored batches.
+//! Tests fetching stored batches as file ranges.
 
 use super::*;
 use crate::stored::FileRanges;

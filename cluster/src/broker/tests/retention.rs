@@ -1,4 +1,5 @@
-//! Retention: its effect on fetches, appends, files and restarts. The tests apply it themselves, without the interval.
+//! Tests the effect of retention on fetches, appends, files and restarts. The tests run retention directly instead of
+//! waiting for its interval.
 
 use tidegate_model::error::RangeReason;
 
@@ -45,7 +46,7 @@ async fn old_records_are_removed() {
         produce_large(&node, &topic).await;
     }
     node.broker.inner.partitions.apply_retention().await;
-    // The last record of the first segment arrived three hours ago, that of the second segment one hour ago.
+    // The first segment's last record arrived three hours ago, and the second segment's one hour ago.
     assert_eq!(earliest(&node, &topic).await, 3);
     match node.fetch(&topic, StartPosition::Offset(2), LONG).await {
         Err(Error::OffsetOutOfRange { requested: 2, earliest, reason: RangeReason::Trimmed, .. }) => {

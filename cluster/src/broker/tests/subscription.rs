@@ -1,4 +1,4 @@
-//! Subscriptions to many partitions: what wakes them, and what they report.
+//! Tests subscriptions to many partitions: what wakes them, and what they report.
 
 use futures_util::FutureExt as _;
 use tidegate_model::error::RangeReason;
@@ -92,7 +92,7 @@ async fn partitions_are_read_together_and_in_turn() {
     node.stop().await;
 }
 
-/// Each record is returned once, in order, also if it is written between a check and the wait, or while a call is
+/// Each record is returned once, in order, even if it is written between a check and the wait, or while a call is
 /// cancelled.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_record_is_missed() {

@@ -1,4 +1,4 @@
-//! Creating, altering and deleting topics.
+//! Tests creating, altering and deleting topics.
 
 use super::*;
 
@@ -21,7 +21,7 @@ async fn a_failed_deletion_does_not_affect_the_next_topic() {
     node.stop().await;
 }
 
-/// The saved high watermark of the deleted topic could not be removed. It shows no loss of the new one.
+/// If the deleted topic's saved high watermark could not be removed, it is not mistaken for data loss in the new topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_deletion_is_no_loss_of_the_next_topic() {
     let node = Node::start(Faulty::new()).await;
@@ -159,7 +159,7 @@ async fn topics_are_created_altered_and_compared() {
     node.stop().await;
 }
 
-/// Partitions that are being created count in the share of their own user only.
+/// Partitions that are being created count only against their own user's limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn planned_partitions_count_for_their_owner() {
     let node = Node::start(Faulty::new()).await;

@@ -1,4 +1,4 @@
-//! Trims: their effect on fetches, appends and restarts.
+//! Tests the effect of trims on fetches, appends and restarts.
 
 use futures_util::FutureExt as _;
 use tidegate_model::error::RangeReason;

@@ -16,7 +16,7 @@ impl Gateway {
     /// apply on this node, also to existing topics.
     ///
     /// # Errors
-    /// [`Error::UnknownClusterConfig`], [`Error::Invalid`], or the error of the quorum. Nothing was changed.
+    /// [`Error::UnknownClusterConfig`], [`Error::Invalid`], or a quorum error. Nothing was changed.
     pub async fn alter_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<(), Error> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
         let (set, unset) = split(change)?;
@@ -30,7 +30,7 @@ impl Gateway {
         }
     }
 
-    /// Checks a change, and returns the configs that would be set after it. Changes nothing.
+    /// Validates a change of cluster configs without applying it, and returns the configs that would be set afterwards.
     ///
     /// # Errors
     /// [`Error::UnknownClusterConfig`], [`Error::Invalid`].
@@ -49,7 +49,7 @@ impl Gateway {
     /// Sets configs of a group, or with `None` resets them. This needs `alter_configs` on the cluster.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn alter_group_config(
         &self,
         group: &GroupId,
@@ -73,7 +73,7 @@ impl Gateway {
     }
 }
 
-/// The configs to set, and those to reset.
+/// Splits a change into the configs to set and the configs to reset.
 fn split(change: &BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
     let mut given = Vec::new();
     let mut unset = BTreeSet::new();

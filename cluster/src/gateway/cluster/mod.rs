@@ -1,4 +1,4 @@
-//! The cluster: its configs, coordinators, nodes and replicas.
+//! Cluster-level operations: changing configs, finding coordinators, managing nodes, and moving replicas.
 
 mod config;
 mod coordinators;

@@ -1,4 +1,4 @@
-//! Plans a reassignment for a caller: selects the partitions and the nodes, and limits the work.
+//! Plans a partition reassignment: selects the partitions and target nodes, and bounds the CPU time spent on planning.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,30 +15,30 @@ use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
 
-/// The most topics that a request can name.
+/// The maximum number of topics that a request can name.
 const TOPICS_MAX: usize = 10_000;
-/// The most replicas that one plan places.
+/// The maximum number of replicas that one plan places.
 const REPLICAS_MAX: usize = 300_000;
-/// The most comparisons in one pass: each replica is tried on each node, against the other replicas of its partition.
+/// Bounds the CPU time of planning a reassignment. Each partition costs its replication factor squared times the number
+/// of nodes, for example 45 for 3 replicas on 5 nodes. A plan whose total exceeds this limit is rejected.
 const COMPARISONS_MAX: usize = 10_000_000;
 
-/// What a plan is to achieve.
+/// The goal of a reassignment plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MoveGoal {
-    /// The topics to spread; `None` for all that the caller may describe.
+    /// The topics whose replicas are rebalanced; `None` for all that the caller may describe.
     pub topics: Option<Vec<String>>,
     /// The brokers that get the replicas; `None` for all that are online and not drained.
     pub nodes: Option<Vec<NodeId>>,
-    /// Partitions with fewer replicas get this number.
+    /// Partitions with fewer replicas are raised to this replication factor.
     pub min_replication_factor: u16,
 }
 
 /// A partition whose replicas a plan changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProposedMove {
-    /// The partition.
     pub partition: TopicPartition,
-    /// Its replicas, or the target of its move in progress.
+    /// The current replicas, or the target replicas if a move is already in progress.
     pub from: Vec<NodeId>,
     /// The planned replicas, the preferred leader first.
     pub to: Vec<NodeId>,
@@ -47,7 +47,8 @@ pub struct ProposedMove {
 }
 
 impl Gateway {
-    /// Returns the moves that spread topics over nodes and racks. They fit into one reassignment. Nothing is changed.
+    /// Plans the replica moves that balance topics over nodes and racks, without starting them. The result is small
+    /// enough for one reassignment.
     ///
     /// # Errors
     /// [`Error::Access`], [`Error::TopicNotFound`] or [`Error::Invalid`].
@@ -60,7 +61,7 @@ impl Gateway {
         let racks = chosen_nodes(&image, goal.nodes.as_deref())?;
         let topics = self.chosen_topics(&image, goal.topics.as_deref())?;
 
-        // A short request can take long, so it waits for a core as unpacking does.
+        // Even a small request can need a lot of CPU time, so planning runs as heavy work, like decompression.
         let replicas_min = goal.min_replication_factor.into();
         let mut moves = self.compute(Work::Heavy, move || propose(&topics, &racks, replicas_min)).await??;
 
@@ -77,7 +78,7 @@ impl Gateway {
             return Ok(image.topics.values().filter(|topic| self.sees_topic(topic.name.as_str())).cloned().collect());
         };
         if !(1..=TOPICS_MAX).contains(&names.len()) {
-            return Err(violation("/topics", "out-of-range", format!("a request names 1 to {TOPICS_MAX} topics")));
+            return Err(violation("/topics", "out-of-range", format!("a request must name 1 to {TOPICS_MAX} topics")));
         }
 
         let mut seen = BTreeSet::new();
@@ -98,15 +99,21 @@ fn chosen_nodes(image: &MetadataImage, ids: Option<&[NodeId]>) -> Result<Racks, 
     Ok(chosen)
 }
 
-/// Returns the moves without their sizes.
+/// Computes the replica moves of a plan. The partitions' sizes are filled in later.
 fn propose(topics: &[Arc<Topic>], racks: &Racks, replicas_min: usize) -> Result<Vec<ProposedMove>, Error> {
-    let too_large = |what| violation("/topics", "plan-too-large", format!("{what}; name fewer topics"));
-    let too_few = || violation("/nodes", "too-few-nodes", format!("a partition needs more nodes than {}", racks.len()));
+    let too_large = |what| violation("/topics", "plan-too-large", format!("{what}; plan fewer topics at a time"));
+    let too_few = || {
+        violation(
+            "/nodes",
+            "too-few-nodes",
+            format!("a partition has more replicas than there are target nodes ({}); select more nodes", racks.len()),
+        )
+    };
 
     let current = topics.iter().flat_map(|topic| &topic.partitions).map(|state| state.target_replicas());
     let factors = current.clone().map(|replicas| replicas.len().max(replicas_min).min(racks.len()));
     if is_too_large(factors, racks.len()) {
-        return Err(too_large(format!("a plan places at most {REPLICAS_MAX} replicas, and fewer on many nodes")));
+        return Err(too_large(format!("a plan places at most {REPLICAS_MAX} replicas, and fewer in a large cluster")));
     }
 
     let replicas_of = |topic: &Arc<Topic>| topic.partitions.iter().map(|it| it.target_replicas().to_vec()).collect();
@@ -126,7 +133,7 @@ fn propose(topics: &[Arc<Topic>], racks: &Racks, replicas_min: usize) -> Result<
     Ok(moves)
 }
 
-/// `factors` has the number of replicas of each partition.
+/// Whether a plan would be too expensive to compute. `factors` yields each partition's replication factor.
 fn is_too_large(factors: impl Iterator<Item = usize> + Clone, nodes: usize) -> bool {
     let comparisons: usize = factors.clone().map(|factor| factor * factor * nodes).sum();
     factors.sum::<usize>() > REPLICAS_MAX || comparisons > COMPARISONS_MAX

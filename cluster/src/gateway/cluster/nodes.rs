@@ -1,4 +1,4 @@
-//! An operator's changes of the nodes: members, draining, the cluster version.
+//! Administrative operations on nodes: changing the membership, draining a node, and raising the cluster version.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,9 +22,8 @@ pub struct QuorumDescription {
     pub node_id: NodeId,
     /// The state of this node's Raft.
     pub metrics: QuorumMetrics,
-    /// The members.
     pub membership: QuorumMembership,
-    /// The metadata version that `metadata_hash` and `metadata_bytes` are of.
+    /// The metadata version that `metadata_hash` and `metadata_bytes` describe.
     pub metadata_version: u64,
     /// A hash of all metadata. It is the same on all nodes that have the same version.
     pub metadata_hash: String,
@@ -35,9 +34,9 @@ pub struct QuorumDescription {
 /// The data directory of this node.
 #[derive(Debug, Clone)]
 pub struct DataDirectory {
-    /// Its absolute path.
+    /// The data directory's absolute path.
     pub path: PathBuf,
-    /// Its disk; `None` if that cannot be measured.
+    /// The space on the directory's disk; `None` if it cannot be measured.
     pub disk: Option<DiskSpace>,
     /// The bytes of the segments of each open replica.
     pub replica_bytes: BTreeMap<TopicPartition, u64>,
@@ -58,10 +57,10 @@ impl Gateway {
         Ok(DataDirectory { path, disk, replica_bytes: sizes.collect() })
     }
 
-    /// Waits until this node has all changes of the metadata that were acknowledged before.
+    /// Waits until this node has applied every metadata change that was acknowledged before the call.
     ///
     /// # Errors
-    /// The error of the quorum.
+    /// A quorum error.
     pub async fn sync_metadata(&self) -> Result<(), Error> {
         self.broker.quorum().barrier().await?;
         Ok(())
@@ -70,7 +69,7 @@ impl Gateway {
     /// Describes the metadata quorum as its leader sees it.
     ///
     /// # Errors
-    /// The error of the quorum.
+    /// A quorum error.
     pub async fn quorum_progress(&self) -> Result<QuorumProgress, Error> {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
         let quorum = self.broker.quorum();
@@ -80,7 +79,7 @@ impl Gateway {
         }
     }
 
-    /// Describes the metadata quorum. The time for this grows with the metadata, so it runs on a blocking thread.
+    /// Describes the metadata quorum. The cost grows with the size of the metadata, so this runs on a blocking thread.
     ///
     /// # Errors
     /// [`Error::Internal`] if the node is stopping.
@@ -113,7 +112,7 @@ impl Gateway {
     /// Adds, removes or replaces a node. Returns its id.
     ///
     /// # Errors
-    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn change_members(&self, change: &MemberChange) -> Result<NodeId, Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let advice = "this node has no peer listener; add PEER://host:port to `listeners`, and start it again";
@@ -125,21 +124,21 @@ impl Gateway {
             .await
     }
 
-    /// Begins or ends the draining of a node. The partitions that it leads go to other in-sync replicas, now or when
-    /// there are some.
+    /// Starts or stops draining a node. Leadership of its partitions moves to other in-sync replicas as soon as there
+    /// are any.
     ///
     /// # Errors
-    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn drain_node(&self, node_id: NodeId, drained: bool) -> Result<(), Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         self.decide(Command::DrainNode { node_id, drained }).await.map(|_| ())
     }
 
-    /// Raises the cluster version to the highest that all nodes support. Programs that do not support it cannot be
-    /// started afterwards.
+    /// Raises the cluster version to the highest that all nodes support. Releases that do not support that version can
+    /// no longer be started.
     ///
     /// # Errors
-    /// [`Error::ClusterChangeRefused`] if an older program has registered meanwhile, or the error of the quorum.
+    /// [`Error::ClusterChangeRefused`] if a node with an older release has registered meanwhile, or a quorum error.
     pub async fn finalize_version(&self) -> Result<(), Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let image = self.metadata().image;
@@ -150,8 +149,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// Proposes an operator's command, and waits until the partitions of this node follow it. Returns the metadata
-    /// version with it.
+    /// Proposes an operator's command, and waits until this node's partitions reflect it. Returns the metadata version
+    /// that contains the command.
     pub(super) async fn decide(&self, command: Command) -> Result<u64, Error> {
         let version = self.broker.propose(command).await?.map_err(|rejection| match rejection {
             CommandRejection::UnknownNode { node_id } => Error::NodeNotFound(node_id),

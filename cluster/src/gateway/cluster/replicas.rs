@@ -1,4 +1,4 @@
-//! An operator's changes of partitions: elections of leaders, and reassignments of replicas.
+//! Administrative operations on partitions: leader elections and replica reassignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +13,17 @@ use crate::faults::FaultKind;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
-/// The most partitions that a request can name. One entry of the metadata log has them all.
+/// The maximum number of partitions in a request, which must fit into one entry of the metadata log.
 pub(super) const PARTITIONS_MAX: usize = 10_000;
 
-/// A partition as a request names it.
+/// A topic name and partition index from a request, not yet validated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PartitionName {
-    /// The name of the topic.
     pub topic: String,
-    /// The index.
     pub partition: PartitionIndex,
 }
 
-/// The replicas that a partition is to have.
+/// The requested replicas of one partition in a reassignment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NewMove {
     /// The partition.
@@ -38,9 +36,7 @@ pub struct NewMove {
 /// A reassignment and its progress.
 #[derive(Debug, Clone)]
 pub struct ReassignmentDescription {
-    /// The id.
     pub id: u64,
-    /// The request.
     pub reassignment: Reassignment,
     /// The partitions that are still being moved.
     pub moving: Vec<(TopicPartition, PartitionState)>,
@@ -49,9 +45,7 @@ pub struct ReassignmentDescription {
 /// The result of an election for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionElection {
-    /// The partition.
     pub partition: TopicPartition,
-    /// What has happened.
     pub outcome: ElectionOutcome,
     /// The leader after the election.
     pub leader: Option<NodeId>,
@@ -60,20 +54,20 @@ pub struct PartitionElection {
 /// What an election has done with a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionOutcome {
-    /// The partition has got the leader that was asked for.
+    /// The requested leader was elected.
     Elected,
-    /// The partition had such a leader already.
+    /// The partition was already led by its preferred replica or, for an unclean election, already had a leader.
     NotNeeded,
-    /// No such replica can lead now.
+    /// The preferred replica could not be elected or, for an unclean election, no replica could.
     NotAvailable,
 }
 
 impl Gateway {
-    /// Elects the leaders of these partitions, or of all. Without `partitions`, those that needed no election are left
-    /// out of the result.
+    /// Elects leaders for the given partitions, or for all partitions if none are given. In that case, the result omits
+    /// partitions that needed no election.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn elect_leaders(
         &self,
         kind: RequestedElection,
@@ -130,12 +124,11 @@ impl Gateway {
         names.filter_map(with_epoch).collect()
     }
 
-    /// Begins to move partitions to other replicas. `throttle` limits the copying, in bytes per second and receiving
-    /// node.
+    /// Starts moving partitions to other replicas. `throttle` limits replication, in bytes per second for each
+    /// receiving node.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::ReassignmentInProgress`], [`Error::ClusterChangeRefused`], or the error of the
-    /// quorum.
+    /// [`Error::Invalid`], [`Error::ReassignmentInProgress`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn reassign(&self, moves: &[NewMove], throttle: Option<u64>) -> Result<ReassignmentDescription, Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let image = self.metadata().image;
@@ -155,37 +148,37 @@ impl Gateway {
         self.reassignment(id)
     }
 
-    /// Gives the partitions of a reassignment that are still being moved their former replicas.
+    /// Cancels a reassignment. Partitions that are still moving revert to their previous replicas.
     ///
     /// # Errors
-    /// [`Error::ReassignmentNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::ReassignmentNotFound`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn cancel_reassignment(&self, id: u64) -> Result<ReassignmentDescription, Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         self.decide(Command::CancelReassignment { id }).await?;
         self.reassignment(id)
     }
 
-    /// Gives these partitions their former replicas, if they are being moved. Other moves go on.
+    /// Reverts these partitions to their previous replicas if they are moving. Other moves continue.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or a quorum error.
     pub async fn cancel_moves(&self, partitions: &[PartitionName]) -> Result<(), Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let partitions = resolve(&self.metadata().image, partitions.iter())?.into_iter().collect();
         self.decide(Command::CancelMoves { partitions }).await.map(drop)
     }
 
-    /// Checks the replicas that a request has chosen for a partition, at `pointer`.
+    /// Validates the replicas that a request has chosen for a partition. `pointer` is the JSON pointer for errors.
     ///
     /// # Errors
     /// [`Error::Invalid`].
     pub fn check_replicas(&self, replicas: &[NodeId], pointer: &str) -> Result<(), Error> {
         let image = self.metadata().image;
         if let Some(unknown) = replicas.iter().find(|id| !image.nodes.get(id).is_some_and(|node| node.roles().broker)) {
-            return Err(violation(pointer, "unknown-node", format!("node {unknown} is no broker of the cluster")));
+            return Err(violation(pointer, "unknown-node", format!("node {unknown} is not a broker in this cluster")));
         }
         if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
-            let detail = "a partition needs at least one replica, and each on another node";
+            let detail = "a partition needs at least one replica, and each replica must be on a different node";
             return Err(violation(pointer, "invalid-replicas", detail));
         }
         Ok(())
@@ -200,7 +193,7 @@ impl Gateway {
         self.reassignments().into_iter().find(|description| description.id == id).ok_or(Error::ReassignmentNotFound)
     }
 
-    /// The reassignments in progress and the latest that have ended, by id.
+    /// The reassignments in progress and the most recently finished ones, ordered by id.
     pub fn reassignments(&self) -> Vec<ReassignmentDescription> {
         let image = self.metadata().image;
         let describe = |(id, reassignment): (&u64, &Reassignment)| ReassignmentDescription {
@@ -222,7 +215,7 @@ impl Gateway {
     }
 }
 
-/// Checks the partitions of a request.
+/// Validates the partition names in a request, and looks them up in the metadata.
 fn resolve<'a>(
     image: &MetadataImage,
     names: impl ExactSizeIterator<Item = &'a PartitionName>,
@@ -231,7 +224,7 @@ fn resolve<'a>(
         return Err(violation(
             "/partitions",
             "out-of-range",
-            format!("a request names 1 to {PARTITIONS_MAX} partitions"),
+            format!("a request must name 1 to {PARTITIONS_MAX} partitions"),
         ));
     }
     let mut seen = BTreeSet::new();

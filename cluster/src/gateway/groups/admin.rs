@@ -1,4 +1,4 @@
-//! Consumer groups from outside: listing, lag, and changing offsets.
+//! Administration of consumer groups: listing and describing them, reporting lag, and changing offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,18 +16,17 @@ use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
-/// How far a group is in a partition.
+/// A group's committed offset and lag in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionLag {
-    /// The partition.
     pub partition: TopicPartition,
     /// The committed offset; `None` if the group has committed none.
     pub committed: Option<CommittedOffset>,
     /// The last stable offset; `None` if the partition is not available.
     pub latest: Option<Offset>,
-    /// The records that the group has not read and that still exist; `None` if the partition is not available.
+    /// The lag: the number of unread records that the log still has. `None` if the partition is not available.
     pub records: Option<u64>,
-    /// The age of the first of them, by its timestamp. `None` if it cannot be read.
+    /// The age of the first unread record, by its timestamp. `None` if the record cannot be read.
     pub age: Option<Duration>,
     /// The member that reads the partition.
     pub member: Option<MemberId>,
@@ -49,7 +48,7 @@ impl Gateway {
         Ok(all)
     }
 
-    /// The groups of each coordinator, whatever the caller's rights are.
+    /// The groups of each coordinator, regardless of the caller's permissions.
     pub(crate) async fn groups_by_coordinator(&self) -> Result<Vec<Vec<GroupSummary>>, Error> {
         let mut all = Vec::new();
         let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Ok(all) };
@@ -99,7 +98,7 @@ impl Gateway {
         Ok(description)
     }
 
-    /// How far a group is in each partition that it reads or has committed offsets for.
+    /// Returns a group's lag in each partition that it reads or has committed offsets for.
     pub async fn group_lag(&self, description: &GroupDescription) -> Vec<PartitionLag> {
         let owners = description
             .members
@@ -131,8 +130,8 @@ impl Gateway {
         join_all(all.into_iter().map(lag)).await.into_iter().flatten().collect()
     }
 
-    /// The committed offsets of a group, for another place. An offset is lowered if its log has lost the records before
-    /// it, because nothing would show that without its leader epoch.
+    /// Returns a group's committed offsets for export. If a log was truncated below a committed offset, that offset is
+    /// lowered now, because the export has no leader epoch with which to detect the truncation later.
     ///
     /// # Errors
     /// As [`Gateway::describe_group`].
@@ -147,11 +146,11 @@ impl Gateway {
         Ok(offsets)
     }
 
-    /// Commits all offsets, or none: those of a member with its cursor, or of a group without members.
+    /// Commits offsets atomically, either for a member that presents its cursor or for a group without members.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::Invalid`] for an offset after the end of its
-    /// partition, [`Error::Commit`], and the errors of a write.
+    /// partition, [`Error::Commit`], and write errors.
     pub async fn commit_offsets(
         &self,
         group: &GroupId,
@@ -160,8 +159,8 @@ impl Gateway {
     ) -> Result<(), Error> {
         let checked = self.check_commits(group, member.as_ref().map(|(_, cursor)| cursor), commits, "").await?;
         let member = member.map(|(member, cursor)| (member, cursor.presented));
-        // The groups of all users do not fit into the share of the one who restores them. Each gets an owner with its
-        // first member.
+        // The groups of all users would exceed the per-user limit of whoever restores them. A restored group therefore
+        // gets its owner only when its first member joins.
         let is_restoring =
             |at: &TopicPartition| self.topic(at.topic.as_str()).is_ok_and(|topic| topic.history.is_restoring);
         let is_restore =
@@ -172,7 +171,8 @@ impl Gateway {
         self.broker.groups().call(&self.coordinator(group).await?, commit).await.map(|_| ())
     }
 
-    /// Checks rights and ranges, and adds the ids of the topics. `pointer` names the object that has the offsets.
+    /// Checks permissions and offset ranges, and resolves the topic ids. `pointer` is the JSON pointer of the object
+    /// that contains the offsets.
     pub(super) async fn check_commits(
         &self,
         group: &GroupId,
@@ -193,15 +193,15 @@ impl Gateway {
             let topic = self.topic(commit.partition.topic.as_str())?;
             let open = logs.get(&commit.partition)?;
             let end = open.log_end;
-            // If the log has lost records that the member has read, the offset means those, not the ones that took
-            // their place.
+            // If the log has lost records that the member read, the offset refers to the lost records, not to the new
+            // records at the same offsets.
             let read = cursor.and_then(|cursor| cursor.positions.get(&(topic.id, commit.partition.partition)));
             let lost_in = read
                 .filter(|at| open.resume_at(at.next_offset, at.leader_epoch) < at.next_offset)
                 .and_then(|at| at.leader_epoch);
             commit.leader_epoch = commit.leader_epoch.or(lost_in).or(Some(open.epoch));
             if commit.next_offset > end {
-                let detail = format!("{} ends at offset {end}", commit.partition);
+                let detail = format!("cannot commit beyond the log end: {} ends at offset {end}", commit.partition);
                 return Err(violation(&format!("{pointer}/offsets/{index}/next_offset"), "out-of-range", detail));
             }
             checked.push((topic.id, commit));
@@ -212,7 +212,7 @@ impl Gateway {
     /// Deletes a group's offsets in a topic that none of its members reads.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Commit`], and the errors of a write.
+    /// [`Error::TopicNotFound`], [`Error::Commit`], and write errors.
     pub async fn delete_offsets(&self, group: &GroupId, topic: TopicName) -> Result<(), Error> {
         self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
         self.authorize(Operation::Describe, Resource::topic(topic.as_str()))?;
@@ -228,7 +228,7 @@ impl Gateway {
     /// Deletes a group without members, and its offsets.
     ///
     /// # Errors
-    /// [`Error::Commit`], and the errors of a write.
+    /// [`Error::Commit`], and write errors.
     pub async fn delete_group(&self, group: &GroupId) -> Result<(), Error> {
         self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
         let id = group.clone();

@@ -1,5 +1,5 @@
-//! Kafka's clients as members of groups. Only the node that coordinates a group answers them: each operation fails with
-//! [`Error::LeaderUnavailable`] on any other.
+//! Group membership for Kafka clients. Only the group's coordinator serves these operations; on any other node they
+//! fail with [`Error::LeaderUnavailable`].
 
 use std::ops::RangeInclusive;
 
@@ -19,22 +19,22 @@ use super::unexpected;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
-/// As for HTTP members.
+/// The allowed session timeouts, which are the same as for HTTP members.
 const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1_000..=1_800_000;
-/// The assignors that a classic member can offer.
+/// The maximum number of assignors that a classic member can offer.
 const PROTOCOLS_MAX: usize = 32;
-/// The members that one request can remove.
+/// The maximum number of members that one request can remove.
 const LEAVING_MAX: usize = 10_000;
-/// Clients join all their patterns into one.
+/// The maximum length of a subscription pattern. It is generous because clients combine all their patterns into one.
 const REGEX_CHARACTERS_MAX: usize = 10_000;
-/// The part of a member's id that comes from the client. A dash and a UUID follow.
+/// The maximum length of the client-supplied prefix of a member id. A dash and a UUID follow it.
 const PREFIX_CHARACTERS_MAX: usize = GROUP_NAME_CHARACTERS_MAX - 37;
 
 impl Gateway {
-    /// Adds a classic member, or takes it into the next generation. Waits until the other members have joined.
+    /// Handles `JoinGroup` for a new or rejoining member of a classic group. Waits until the other members have joined.
     ///
     /// # Errors
-    /// [`Error::Member`], [`Error::Invalid`], [`Error::Overloaded`], and the errors of a write.
+    /// [`Error::Member`], [`Error::Invalid`], [`Error::Overloaded`], and write errors.
     pub async fn classic_join(&self, group: &GroupId, mut join: ClassicJoin) -> Result<JoinOutcome, Error> {
         self.authorize_member(group, [])?;
         self.check_is_no_queue(group)?;
@@ -61,8 +61,9 @@ impl Gateway {
         }
     }
 
-    /// Checks the right to describe the topics of a classic consumer. The coordinator can take the assignment over at
-    /// any time, and assigns without a caller. It assigns nothing for metadata that it cannot decode.
+    /// Checks that the caller may describe the topics that a classic consumer subscribes to. The check runs at join
+    /// time, because the coordinator may later assign these topics itself, without knowing the caller. A subscription
+    /// that cannot be decoded needs no check, because the coordinator assigns nothing for it.
     async fn authorize_subscriptions(&self, protocols: &[ClassicProtocol]) -> Result<(), Error> {
         let image = self.metadata().image;
         for protocol in protocols {
@@ -78,14 +79,14 @@ impl Gateway {
     /// Returns the assignment of a classic member. Waits until the leader has sent it.
     ///
     /// # Errors
-    /// [`Error::Member`], [`Error::Overloaded`], and the errors of a write.
+    /// [`Error::Member`], [`Error::Overloaded`], and write errors.
     pub async fn classic_sync(&self, group: &GroupId, sync: ClassicSync) -> Result<ClassicSynced, Error> {
         self.authorize_member(group, [])?;
         let reply = self.ask_as_kafka(group, KafkaCall::Sync(sync)).await?;
         if let KafkaReply::Synced(synced) = reply { Ok(synced) } else { Err(unexpected()) }
     }
 
-    /// Shows that a classic member is alive.
+    /// Handles a classic member's heartbeat.
     ///
     /// # Errors
     /// [`Error::Member`]; [`MemberError::Rebalancing`] tells the member to join again.
@@ -97,7 +98,7 @@ impl Gateway {
     /// Removes members, by their ids or their instance ids. Returns a result for each.
     ///
     /// # Errors
-    /// [`Error::Invalid`], and the errors of a write.
+    /// [`Error::Invalid`], and write errors.
     pub async fn remove_members(
         &self,
         group: &GroupId,
@@ -105,17 +106,21 @@ impl Gateway {
     ) -> Result<Vec<Result<(), MemberError>>, Error> {
         self.authorize_member(group, [])?;
         if members.len() > LEAVING_MAX {
-            return Err(violation("/members", "out-of-range", format!("at most {LEAVING_MAX} members leave at once")));
+            return Err(violation(
+                "/members",
+                "out-of-range",
+                format!("at most {LEAVING_MAX} members can be removed in one request"),
+            ));
         }
 
         let reply = self.ask_as_kafka(group, KafkaCall::Leave(members)).await?;
         if let KafkaReply::Left(results) = reply { Ok(results) } else { Err(unexpected()) }
     }
 
-    /// Lets a member of KIP-848 join, go on or leave.
+    /// Handles a KIP-848 heartbeat, with which a member joins, stays in or leaves its group.
     ///
     /// # Errors
-    /// [`Error::Member`], [`Error::Invalid`], [`Error::Overloaded`], and the errors of a write.
+    /// [`Error::Member`], [`Error::Invalid`], [`Error::Overloaded`], and write errors.
     pub async fn consumer_heartbeat(
         &self,
         group: &GroupId,
@@ -136,7 +141,7 @@ impl Gateway {
         if let KafkaReply::Consumer(state) = reply { Ok(state) } else { Err(unexpected()) }
     }
 
-    /// Describes a group. Its consumers lack the topics that the caller may not describe.
+    /// Describes a group. Topics that the caller may not describe are omitted from its members.
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`].
@@ -156,7 +161,7 @@ impl Gateway {
         Ok(description)
     }
 
-    /// The groups that this node coordinates and that the caller may describe. Kafka's clients ask each node.
+    /// The groups that this node coordinates and that the caller may describe. Kafka clients ask each node.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if a coordinator of this node is not available.
@@ -207,7 +212,7 @@ fn check_names<'n>(mut names: impl Iterator<Item = &'n String>) -> Result<(), Er
     if names.all(|name| name.chars().count() <= GROUP_NAME_CHARACTERS_MAX) {
         return Ok(());
     }
-    let detail = format!("instance ids, racks and protocols have at most {GROUP_NAME_CHARACTERS_MAX} characters");
+    let detail = format!("instance ids, racks and protocols can have at most {GROUP_NAME_CHARACTERS_MAX} characters");
     Err(violation("", "out-of-range", detail))
 }
 
@@ -216,7 +221,7 @@ fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(), Error> {
     MemberId::new(member_id).map_err(|error| violation("/member_id", "out-of-range", error.to_string()))?;
     check_names(instance_id.iter().chain(&beat.rack))?;
     if beat.topic_regex.as_ref().is_some_and(|pattern| pattern.chars().count() > REGEX_CHARACTERS_MAX) {
-        let detail = format!("a pattern has at most {REGEX_CHARACTERS_MAX} characters");
+        let detail = format!("a subscription pattern can have at most {REGEX_CHARACTERS_MAX} characters");
         return Err(violation("/topic_regex", "invalid-pattern", detail));
     }
 
@@ -225,9 +230,9 @@ fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(), Error> {
             "a join needs a rebalance timeout, topics or a pattern, and an empty list of partitions"
         }
         ConsumerHeartbeat::STATIC_LEAVE if instance_id.is_none() => {
-            "only a member with an instance id keeps its partitions"
+            "only a member with an instance id can keep its partitions when it leaves"
         }
-        ..ConsumerHeartbeat::STATIC_LEAVE => "an epoch is at least -2",
+        ..ConsumerHeartbeat::STATIC_LEAVE => "the member epoch must be at least -2",
         _ => return Ok(()),
     };
     Err(violation("/member_epoch", "out-of-range", detail))

@@ -1,6 +1,7 @@
-//! The offsets of Kafka's clients. Each partition has its own result, and no log is looked at.
+//! Commits, fetches and deletes group offsets for Kafka clients. Each partition has its own result, and offsets are not
+//! validated against the logs.
 //!
-//! An outer error concerns all partitions. It is [`Error::LeaderUnavailable`] unless this node is the coordinator.
+//! An outer error applies to all partitions. A node that is not the coordinator returns [`Error::LeaderUnavailable`].
 
 use std::collections::BTreeMap;
 
@@ -17,19 +18,20 @@ use super::unexpected;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
-/// Kafka's `offset.metadata.max.bytes`, which counts characters.
+/// The maximum length of a committed offset's metadata. Like Kafka's `offset.metadata.max.bytes`, it counts characters.
 const METADATA_MAX: usize = 4_096;
-/// The records of one commit have to fit into one batch.
+/// The maximum size of one offset commit, whose records must fit into one batch.
 const COMMIT_BYTES_MAX: usize = 4 << 20;
-/// The bytes of a record without its texts, at most.
+/// The maximum size of an offset record, excluding its strings.
 const RECORD_BYTES: usize = 100;
 
 impl Gateway {
-    /// Commits offsets, or makes them pending in the open transaction of `client`. Returns the refused partitions; one
-    /// with too much metadata has [`Error::Invalid`].
+    /// Commits offsets, or makes them pending in the open transaction of `client`. Returns the rejected partitions,
+    /// with [`Error::Invalid`] for metadata that is too long.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the offsets are too large together; the refusal of the member or of the transaction.
+    /// [`Error::Invalid`] if the commit as a whole is too large, or the reason why the member or transaction was
+    /// rejected.
     pub async fn commit_kafka_offsets(
         &self,
         group: &GroupId,
@@ -57,7 +59,11 @@ impl Gateway {
             }
         }
         if bytes > COMMIT_BYTES_MAX {
-            return Err(violation("/offsets", "too-many", format!("a commit has at most {COMMIT_BYTES_MAX} bytes")));
+            return Err(violation(
+                "/offsets",
+                "too-many",
+                format!("a commit can have at most {COMMIT_BYTES_MAX} bytes; commit fewer offsets at a time"),
+            ));
         }
         if checked.is_empty() {
             return Ok(refused);
@@ -89,7 +95,7 @@ impl Gateway {
         Ok(guard)
     }
 
-    /// The offsets of a group in these partitions. Without any, all its offsets in the topics that the caller may
+    /// Returns a group's offsets in the given partitions or, if none are given, in all topics that the caller may
     /// describe.
     ///
     /// # Errors

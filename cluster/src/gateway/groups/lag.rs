@@ -1,4 +1,4 @@
-//! How far consumer groups are behind, as a time and for the metrics.
+//! Computes consumer group lag, in records and as the age of the oldest unread record, for descriptions and metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,49 +16,48 @@ use crate::forward::LeaderWait;
 use crate::gateway::{Gateway, Work};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 
-/// How long the metrics wait for coordinators that are loading, and for records on a slow disk.
+/// How long lag statistics wait for group coordinators and for record reads. Values that are not available in time are
+/// omitted.
 pub(crate) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The sizes of the reads that look for a group's next record. The first one finds it, unless many aborted transactions
-/// come before it.
+/// The sizes of successive reads that look for a group's oldest unread record. The small first read is enough unless
+/// many aborted transactions precede the record.
 const AGE_READ_BYTES: [usize; 2] = [1, 1 << 20];
 
-/// The next offsets of a group in the partitions of one topic.
+/// The offset that a group reads next in each partition of one topic.
 pub(crate) type NextOffsets = Vec<(PartitionIndex, Offset)>;
 
-/// The positions of groups in their topics, and the logs of those.
+/// The groups' positions in their topics, and the state of those topics' logs.
 pub(crate) struct GroupPositions {
     pub(crate) positions: BTreeMap<(GroupId, TopicName), NextOffsets>,
     pub(crate) logs: LogStates,
-    /// Whether every coordinator has answered.
+    /// Whether every coordinator has responded.
     pub(crate) is_complete: bool,
 }
 
 /// How far a group is behind in a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupLag {
-    /// The group.
     pub group: GroupId,
-    /// The topic.
     pub topic: TopicName,
-    /// The records that the group has not read and that still exist.
+    /// The number of records that the group has not read and that the log still has.
     pub records: u64,
-    /// The age of the oldest of them, by their timestamps. `None` if they could not be read in time.
+    /// The age of the oldest unread record, by its timestamp. `None` if it could not be read in time.
     pub age: Option<Duration>,
 }
 
 /// The lag of the groups whose coordinator is this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupStats {
-    /// Groups and their topics, by name.
+    /// The lag of each group in each of its topics, ordered by name.
     pub listed: Vec<GroupLag>,
-    /// The number of others.
+    /// The number of entries that were omitted from `listed`.
     pub unlisted: usize,
 }
 
 impl Gateway {
-    /// The lag of each group in each topic, for at most `max` of them. Coordinators and partitions that do not answer
-    /// in time are left out.
+    /// Returns each group's lag in each topic, up to `max` entries. Coordinators and partitions that do not respond in
+    /// time are omitted.
     pub async fn group_stats(&self, max: usize) -> GroupStats {
         let deadline = Instant::now() + STATS_TIMEOUT;
         let own = self.coordinators().into_iter().filter(|coordinator| self.broker.groups().is_local(coordinator));
@@ -80,11 +79,11 @@ impl Gateway {
         GroupStats { listed, unlisted }
     }
 
-    /// The positions of the groups of these coordinators, as far as they answer before `deadline`.
+    /// Collects group positions from the coordinators that respond before `deadline`.
     pub(crate) async fn group_positions(&self, coordinators: Vec<PartitionRef>, deadline: Instant) -> GroupPositions {
         let calls: Vec<_> = coordinators.iter().map(|coordinator| self.ask_offsets(coordinator, deadline)).collect();
-        let answers: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
-        let of_topics = || answers.iter().flat_map(|offsets| offsets.topics().map(move |topic| (topic, offsets)));
+        let responses: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+        let of_topics = || responses.iter().flat_map(|offsets| offsets.topics().map(move |topic| (topic, offsets)));
 
         let mut wanted = BTreeSet::new();
         for (topic, offsets) in of_topics() {
@@ -103,10 +102,10 @@ impl Gateway {
                 positions.insert((group.clone(), topic.clone()), resumed.collect());
             }
         }
-        GroupPositions { positions, logs, is_complete: answers.len() == coordinators.len() }
+        GroupPositions { positions, logs, is_complete: responses.len() == coordinators.len() }
     }
 
-    /// The committed offsets of a coordinator, if it answers before `deadline`.
+    /// Fetches the committed offsets of all of a coordinator's groups; `None` if it does not respond before `deadline`.
     pub(crate) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
         let call = GroupCall::OffsetsByTopic;
         match timeout_at(deadline, self.broker.groups().call_once(coordinator, call)).await.ok()?.ok()? {

@@ -1,4 +1,4 @@
-//! The call of a group's member while it waits.
+//! Tracks a group member's long poll: waits for changes from the coordinator, and reports when the poll ends.
 
 use std::time::Duration;
 
@@ -12,33 +12,39 @@ use tokio::time::Instant;
 use crate::coordinator::Recipient;
 use crate::gateway::Gateway;
 
-/// The longest wait of one call for news to another node.
+/// How long one request to a group coordinator on another node waits for a change that affects the polling member.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
-/// The time that a call which nobody awaits may take to its coordinator.
+/// How long a notification that a poll has ended is assumed to take to reach the group coordinator. If it must arrive
+/// sooner, the sender waits for the coordinator's response.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
 
-/// Tells the coordinator that the client has disconnected during a call: from now on its session timeout runs.
+/// When dropped, tells the coordinator that the client disconnected during a poll, which starts the member's session
+/// timeout.
 pub(super) struct DisconnectGuard<'c> {
     pub(super) gateway: &'c Gateway,
     pub(super) coordinator: &'c PartitionRef,
     pub(super) group: &'c GroupId,
     pub(super) member: &'c MemberId,
-    /// The number of the call.
+    /// The number by which the coordinator identifies this poll.
     pub(super) call: Option<u64>,
 }
 
 impl DisconnectGuard<'_> {
-    /// Gives the member the time to process records. From `idle_at` on, the log gives it only its session timeout, so
-    /// this waits until the log allows more.
+    /// Tells the coordinator to start the member's processing timeout, the time allowed for handling the polled
+    /// records.
+    ///
+    /// Normally this does not wait for a response. At `idle_at`, however, the coordinator persists the shorter session
+    /// timeout for the member, which would apply after a failover. If that time is near or past, this waits until the
+    /// processing timeout is persisted again.
     ///
     /// # Errors
-    /// [`Error::Member`], and those of a write. The member must not get the records.
+    /// [`Error::Member`], and write errors. The records must then not be returned to the member.
     pub(super) async fn allow_processing(&self, idle_at: Option<Instant>) -> Result<(), Error> {
         let Some(end) = self.end(MemberTimeout::Processing) else { return Ok(()) };
         if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
             return Box::pin(self.gateway.broker.groups().call(self.coordinator, end)).await.map(drop);
         }
-        // If the coordinator has just moved, the next one must learn of it.
+        // If the coordinator has just moved, the notification must reach the new coordinator.
         self.gateway.broker.groups().notify(self.coordinator, end, Recipient::AnyLeader);
         Ok(())
     }
@@ -48,10 +54,10 @@ impl DisconnectGuard<'_> {
         self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, timeout })
     }
 
-    /// Returns when the member may have to call again.
+    /// Waits until the member's state may have changed on the coordinator.
     pub(super) async fn until_news(&self, news: Option<watch::Receiver<()>>) {
         if let Some(mut news) = news {
-            // Without the sender the member was removed, which the next call reports.
+            // A dropped sender means that the member was removed, which the next coordinator call reports.
             let _ = news.changed().await;
         } else if let Some(call) = self.call {
             let news =

@@ -1,4 +1,4 @@
-//! The positions of a group's member in its partitions.
+//! Tracks a group member's position in each assigned partition, and detects gaps where records were removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,18 +15,17 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use crate::gateway::Gateway;
 use crate::subscription::{Fetched, LogHandle};
 
-/// A member after a call.
+/// A member's state after a join, heartbeat or poll.
 #[derive(Debug, Clone)]
 pub struct GroupMember {
     pub(super) presented: MemberEpoch,
-    /// As [`GroupCursor::origins`].
+    /// The member's start offsets in newly assigned partitions; see [`GroupCursor::origins`].
     pub(super) origins: BTreeMap<(TopicId, PartitionIndex), Offset>,
-    /// Its partitions, and the offset of the next record in each.
+    /// The member's assigned partitions, each with the next offset to read.
     pub assignment: Vec<MemberPosition>,
-    /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does
-    /// not have them.
+    /// The partitions whose commit or seek was ignored because they are not assigned to the member.
     pub rejected: Vec<TopicPartition>,
-    /// The changes of its partitions that the member has to know of.
+    /// The gaps from retention, compaction or truncation that must be reported to the member.
     pub gaps: Vec<Gap>,
     /// What the member has subscribed to.
     pub subscription: GroupSubscription,
@@ -35,27 +34,25 @@ pub struct GroupMember {
 /// The position of a member in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberPosition {
-    /// The partition.
     pub partition: TopicPartition,
     /// The offset of the next record.
     pub next_offset: Offset,
-    /// The id of the topic.
     pub topic_id: TopicId,
-    /// The leader epoch in which the member has reached that offset, if it is known.
+    /// The leader epoch in which the member reached `next_offset`, if known.
     leader_epoch: Option<LeaderEpoch>,
     tombstone_horizon: Offset,
-    /// The position before the gaps of this call.
+    /// The member's position before this request advanced it past deleted records.
     before: CursorPosition,
     history: Arc<TopicHistory>,
 }
 
 impl GroupMember {
-    /// The epoch of the member's partitions.
+    /// The epoch of the member's assignment.
     pub fn epoch(&self) -> i32 {
         self.presented.epoch
     }
 
-    /// The cursor for the member's next call.
+    /// The cursor, which carries the member's epoch and positions, that the client sends with its next request.
     pub fn cursor(&self) -> GroupCursor {
         let position = |at: &MemberPosition| {
             (
@@ -71,13 +68,13 @@ impl GroupMember {
         GroupCursor { presented: self.presented, positions, origins: self.origins.clone() }
     }
 
-    /// Notes where the member begins in the partitions that the cursor of its call lacks.
+    /// Records the member's starting offset in each newly assigned partition, that is, each one missing from `cursor`.
     pub(super) fn note_origins(&mut self, cursor: &GroupCursor) {
         let new = self.assignment.iter().filter(|at| !cursor.positions.contains_key(&at.key()));
         self.origins = new.map(|at| (at.key(), at.next_offset)).collect();
     }
 
-    /// Adds those of the partitions to `rejected` that the member does not have.
+    /// Adds to `rejected` each of the given partitions that is not assigned to the member.
     pub(super) fn reject_foreign<'p>(&mut self, partitions: impl Iterator<Item = &'p TopicPartition>) {
         let mut foreign: BTreeSet<_> = partitions.cloned().collect();
         for known in self.assignment.iter().map(|at| &at.partition).chain(&self.rejected) {
@@ -86,7 +83,7 @@ impl GroupMember {
         self.rejected.extend(foreign);
     }
 
-    /// Reports the records and tombstones that were removed while the member waited for `fetched`.
+    /// Adds to `gaps` the records and tombstones that were removed from the logs while the member waited for `fetched`.
     pub(super) fn note_gaps(&mut self, fetched: &[Fetched], image: &MetadataImage) {
         let starts: BTreeMap<_, _> = fetched.iter().map(|fetched| (&fetched.partition, fetched.start)).collect();
         for at in &mut self.assignment {
@@ -97,7 +94,7 @@ impl GroupMember {
         }
     }
 
-    /// Moves the position behind the records that the client gets.
+    /// Advances the position past the records that are returned to the client.
     pub fn advance(&mut self, fetched: &Fetched, next_offset: Offset) {
         let Some(at) = self.assignment.iter_mut().find(|at| at.partition == fetched.partition) else { return };
 
@@ -122,7 +119,8 @@ impl MemberPosition {
         (self.topic_id, self.partition.partition)
     }
 
-    /// The position before the gaps of this call, for a reader of `log` that reports them itself.
+    /// The member's position before this request advanced it past deleted records. Use it for a reader of `log` that
+    /// detects and reports deleted records itself.
     pub fn before_gaps(&self, log: &LogHandle) -> LogPosition {
         let position = log.position(self.before.next_offset);
         // A client can commit any epoch.
@@ -158,8 +156,8 @@ impl MemberPosition {
 }
 
 impl Gateway {
-    /// Determines the position in each partition of a member: where its cursor is, else what the group has committed,
-    /// else the earliest record.
+    /// Determines a member's position in each assigned partition: the offset in the cursor that the client sent, or
+    /// else the group's committed offset, or else the earliest record.
     pub(super) fn member(
         &self,
         state: MemberState,
@@ -177,7 +175,7 @@ impl Gateway {
             let earliest = log.map_or(Offset::ZERO, |log| log.log_start);
             let mut start = committed.unwrap_or(CursorPosition::new(earliest, None));
             if start.next_offset == Offset::ZERO || committed.is_none() {
-                // The group has no value that a removed tombstone deletes.
+                // The group has read nothing yet, so tombstones that were already removed cannot affect it.
                 start.tombstone_horizon = history.tombstone_horizon(index);
             }
 

@@ -1,4 +1,4 @@
-//! Members of consumer groups: joining, reading, leaving.
+//! The operations of a consumer group member: joining, sending heartbeats, polling for records, and leaving.
 
 pub(super) mod admin;
 mod kafka;
@@ -39,36 +39,36 @@ type Positions = BTreeMap<(TopicId, PartitionIndex), CursorPosition>;
 pub enum GroupStart {
     /// At the earliest record.
     Earliest,
-    /// At the end, as it is when the group first gets the topic.
+    /// At the last stable offset at the time when the group first subscribes to the topic.
     #[default]
     Latest,
 }
 
-/// What a poll returns.
+/// The options of a poll.
 #[derive(Debug, Clone)]
 pub struct GroupPoll {
-    /// Whether all records before the cursor are processed, so that the group commits their offsets.
+    /// Whether the member has processed all records from its earlier polls, so that this poll commits their offsets.
     pub acknowledges: bool,
-    /// Whether the member sends heartbeats while it processes the records. The call then ends like a disconnect: the
-    /// session timeout runs from its answer.
+    /// Whether the member sends heartbeats while it processes the records. If so, the session timeout applies after the
+    /// response instead of the processing timeout.
     pub sends_heartbeats: bool,
-    /// Offsets at which partitions go on, instead of those in the cursor.
+    /// Offsets to continue from, which override the cursor for these partitions.
     pub seek: Vec<(TopicPartition, Offset)>,
-    /// Partitions of which no records are returned.
+    /// Partitions from which no records are returned.
     pub paused: BTreeSet<TopicPartition>,
-    /// The limits of the records.
+    /// How much to read, and how long to wait.
     pub limits: FetchLimits,
 }
 
-/// Reads the partitions that can be read.
+/// Reads records from a member's partitions, skipping any partition that fails.
 async fn read(log: &mut Subscription, limits: FetchLimits) -> Result<Vec<Fetched>, Error> {
     let deadline = Instant::now() + limits.max_wait;
     loop {
         let max_wait = deadline.saturating_duration_since(Instant::now());
         match log.next(FetchLimits { max_wait, ..limits }).await {
-            // It is left out from now on, and does not keep the others from being read.
+            // The failed partition is skipped from now on, so that the others can still be read.
             Err(error) if error.partition.is_some() => {}
-            // The node is stopping. The client calls again, with the cursor that it gets.
+            // The node is stopping. The client polls again with the returned cursor.
             Err(error) if matches!(error.error, Error::Draining) => return Ok(Vec::new()),
             fetched => return Ok(fetched?),
         }
@@ -76,11 +76,11 @@ async fn read(log: &mut Subscription, limits: FetchLimits) -> Result<Vec<Fetched
 }
 
 impl Gateway {
-    /// Adds a member to a group, which need not exist. With a cursor, the member goes on with its partitions and gets
-    /// another subscription. Without one, it can take the place of an active member with the same instance id.
+    /// Adds a member to a group, which need not exist yet. With a cursor, an existing member keeps its partitions and
+    /// changes its subscription. Without a cursor, the member can replace an active member with the same instance id.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::Member`], [`Error::LeaderUnavailable`], and the errors of a write.
+    /// [`Error::Invalid`], [`Error::Member`], [`Error::LeaderUnavailable`], and write errors.
     pub async fn join_group(
         &self,
         group: &GroupId,
@@ -124,11 +124,11 @@ impl Gateway {
         Ok(self.member(state, &known, &logs))
     }
 
-    /// Shows that a member is alive, and commits its positions if `acknowledges`. Waits until the member's partitions
-    /// change, for at most `max_wait`.
+    /// Keeps a member's session alive, and commits its positions if `acknowledges` is set. Waits up to `max_wait` for
+    /// the member's assignment to change.
     ///
     /// # Errors
-    /// [`Error::Member`], [`Error::LeaderUnavailable`], and the errors of a write.
+    /// [`Error::Member`], [`Error::LeaderUnavailable`], and write errors.
     pub async fn heartbeat(
         &self,
         group: &GroupId,
@@ -158,11 +158,12 @@ impl Gateway {
         self.call(group, member, cursor, poll).await
     }
 
-    /// Removes a member. Others get its partitions at once, or with `keeps_partitions` after its session timeout if it does not
-    /// come back. With a cursor, its positions are committed first. Returns whether the member was there.
+    /// Removes a member, and returns whether it existed. Its partitions are reassigned immediately or, with
+    /// `keeps_partitions`, only if it does not return within its session timeout. If a cursor is given, its positions
+    /// are committed first.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`], and the errors of a write.
+    /// [`Error::LeaderUnavailable`], and write errors.
     pub async fn leave_group(
         &self,
         group: &GroupId,
@@ -184,7 +185,7 @@ impl Gateway {
         }
     }
 
-    /// Checks the right to commit the positions of a cursor.
+    /// Checks the permission to commit the positions of a cursor.
     fn authorize_cursor(&self, group: &GroupId, cursor: Option<&GroupCursor>) -> Result<(), Error> {
         let names =
             cursor.filter(|_| !self.is_trusted()).map(|cursor| self.names(&positions(cursor))).unwrap_or_default();
@@ -201,7 +202,7 @@ impl Gateway {
         if let GroupReply::Member(state) = reply { Ok(*state) } else { Err(unexpected()) }
     }
 
-    /// What a cursor tells the coordinator.
+    /// Converts the positions in a member's cursor into the form that is sent to the group coordinator.
     async fn progress(&self, cursor: &GroupCursor, acknowledges: bool) -> Progress {
         let acknowledged = if acknowledges { positions(cursor) } else { Vec::new() };
         let logs = self.current_logs(self.names(&acknowledged), &cursor.positions).await;
@@ -214,14 +215,15 @@ impl Gateway {
         self.current_logs(owned.collect(), known).await
     }
 
-    /// Describes logs. One counts as unavailable if the member has read it from a later leader than this node knows.
+    /// Returns the state of the given logs. A log counts as unavailable if the member has read it in a later leader
+    /// epoch than this node knows.
     async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
         let epoch =
             |at: &TopicPartition| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch;
         self.broker.logs().describe_for(wanted, |at| epoch(at).map_or(Seen::Nothing, Seen::Epoch)).await
     }
 
-    /// The positions of a cursor after the seeks of a poll.
+    /// Returns the member's positions from `cursor`, overridden by the offsets in `poll.seek`.
     async fn sought(&self, cursor: &GroupCursor, poll: &GroupPoll) -> Result<Positions, Error> {
         let mut known = cursor.positions.clone();
         let logs =
@@ -248,7 +250,8 @@ impl Gateway {
         Ok(known)
     }
 
-    /// The steps around the wait are boxed, so that a waiting call does not hold their memory.
+    /// Runs a heartbeat or poll. The futures before and after the wait are boxed, so that a waiting request stays
+    /// small.
     async fn call(
         &self,
         group: &GroupId,
@@ -271,7 +274,7 @@ impl Gateway {
             let wait = deadline.saturating_duration_since(called_at);
             let call = GroupCall::Call { group: group.clone(), member: member.clone(), progress, wait };
             let mut state = match (Box::pin(self.ask_member(&coordinator, call)).await, before.take()) {
-                // The positions are committed, so this call has succeeded. The next one returns the error.
+                // The positions are committed, so this request succeeds. The next request returns the error.
                 (Err(Error::Member(_)), Some(before)) => {
                     return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new()));
                 }
@@ -287,7 +290,7 @@ impl Gateway {
             let mut now = self.member(state, &known, &logs);
             now.rejected = self.names(&rejected);
             now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
-            // A client that has to give up partitions confirms that with its next call, so it gets the answer at once.
+            // A client confirms revoked partitions with its next request, so respond immediately.
             let has_to_confirm =
                 now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
             let is_heartbeat = limits.max_bytes == 0;
@@ -311,7 +314,7 @@ impl Gateway {
             if !poll.sends_heartbeats && fetched.iter().any(|fetched| !fetched.batches.is_empty()) {
                 Box::pin(guard.allow_processing(idle_at)).await?;
             }
-            // The node may have lost its standing during the wait, and the caller a right.
+            // During the wait, the node lease may have expired or the caller may have lost a permission.
             self.check_lease().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched, &self.metadata().image);
@@ -320,16 +323,18 @@ impl Gateway {
         }
     }
 
-    /// How long a poll may wait. `is_whole` says that all its partitions can be read.
+    /// How long a poll may wait for records: normally until `deadline`. In a multi-node cluster, the wait is capped at
+    /// 500 ms while one of the member's partitions is unavailable (`is_whole` is false), so that the partition is
+    /// retried soon.
     fn poll_wait(&self, deadline: Instant, is_whole: bool) -> Duration {
         let left = deadline.saturating_duration_since(Instant::now());
         if is_whole || self.broker.leaders().is_alone() { left } else { left.min(UNAVAILABLE_WAIT) }
     }
 
-    /// Where a group begins in the topics of a subscription, without those in `known`.
+    /// Returns a group's starting positions in the subscribed topics, except the topics in `known`.
     ///
     /// # Errors
-    /// If a partition is not available and its end is needed.
+    /// Fails if `start` is `Latest` and a partition is unavailable, because its end offset is then unknown.
     async fn starts(
         &self,
         subscription: &GroupSubscription,
@@ -357,8 +362,8 @@ impl Gateway {
         Ok(starts)
     }
 
-    /// Reads on at the positions of a member. Partitions that are not available now are left out. Also returns whether
-    /// none was.
+    /// Opens a reader at a member's positions, skipping unavailable partitions. Also returns whether all partitions
+    /// were available.
     async fn positions_of(
         &self,
         member: &GroupMember,
@@ -367,7 +372,7 @@ impl Gateway {
     ) -> Result<(Subscription, bool), Error> {
         let open = |position: &&MemberPosition| {
             let log = self.broker.logs().described(&position.partition, &logs).ok()?;
-            // The position was checked against the described log. That of another leader may have other records there.
+            // The position was validated against one leader's log. Another leader may have different records there.
             let is_checked = self.broker.leaders().is_alone()
                 || logs.get(&position.partition).is_ok_and(|state| state.epoch == log.epoch());
             is_checked.then_some((log, StartPosition::Offset(position.next_offset.get())))
@@ -412,14 +417,14 @@ impl Gateway {
         Ok(PartitionRef::new(&topic, PartitionIndex::new(group.partition(topic.partition_count()))))
     }
 
-    /// The partitions of all coordinators.
+    /// The partitions of the internal group state topic. Each partition's leader is a group coordinator.
     pub(super) fn coordinators(&self) -> Vec<PartitionRef> {
         let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Vec::new() };
         (0..topic.partition_count()).map(|index| PartitionRef::new(&topic, PartitionIndex::new(index))).collect()
     }
 }
 
-/// The error for a reply that does not belong to its call.
+/// The error for a coordinator reply of the wrong type.
 fn unexpected() -> Error {
-    Error::Internal("a coordinator has given the reply of another call".to_owned())
+    Error::Internal("the group coordinator returned a reply of the wrong type".to_owned())
 }

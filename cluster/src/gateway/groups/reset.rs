@@ -1,4 +1,4 @@
-//! Moves all offsets of a group: first a plan, then one commit.
+//! Resets a group's offsets in two steps: it plans the new offsets, and then commits them atomically.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,22 +10,21 @@ use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::subscription::{OffsetReset, ReadBound, StartPosition, resolve};
 
-/// Partitions of one reset. Their offsets are written as one batch.
+/// The maximum number of partitions in one reset, whose offsets are written as one batch.
 const PARTITIONS_MAX: usize = 10_000;
 
-/// Where a group continues in each partition. An offset outside the partition becomes its nearest end.
+/// Where a group continues in each partition. An out-of-range offset is clamped to the start or end of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResetTarget {
-    /// At this position.
+    /// An absolute position, such as an offset, a timestamp, or the start or end of the log.
     At(StartPosition),
-    /// This number of offsets after the next record of the group; before it if negative.
+    /// The group's current position plus this number of offsets, which may be negative.
     Shift(i64),
 }
 
-/// The change of one offset.
+/// A group's offset in one partition before and after a reset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetChange {
-    /// The partition.
     pub partition: TopicPartition,
     /// The committed offset, if there is one.
     pub before: Option<Offset>,
@@ -34,7 +33,8 @@ pub struct OffsetChange {
 }
 
 impl Gateway {
-    /// Plans new offsets in `topics`, or without any in the topics for which the group has offsets. Changes nothing.
+    /// Plans new offsets in `topics` or, if that is empty, in all topics for which the group has offsets. Changes
+    /// nothing.
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`] without `topics`, [`Error::TopicNotFound`], [`Error::Invalid`] for too many
@@ -60,7 +60,7 @@ impl Gateway {
                 return Err(violation(
                     "/topics",
                     "out-of-range",
-                    format!("a reset changes at most {PARTITIONS_MAX} partitions"),
+                    format!("a reset can change at most {PARTITIONS_MAX} partitions; reset fewer topics at a time"),
                 ));
             }
             for open in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {

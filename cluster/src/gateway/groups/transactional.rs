@@ -1,4 +1,4 @@
-//! The offsets of a group as a part of a transaction.
+//! Commits a group's offsets as part of a transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,38 +15,37 @@ use super::unexpected;
 use crate::gateway::topics::violation;
 use crate::gateway::{Gateway, Work};
 
-/// The offsets of one step. They have to fit into one batch.
+/// The maximum number of offsets that one request of a transaction can commit, because they must fit into one batch.
 const OFFSETS_MAX: usize = 10_000;
-/// The bytes of one read in the search for a skipped record.
+/// The read size used to check whether a commit would skip records that the group has not processed.
 const SEARCH_BYTES: usize = 64 << 10;
 
-/// How far a transaction moves a group.
+/// The group offsets that a transaction commits.
 #[derive(Debug, Clone)]
 pub enum GroupProgress {
-    /// A member has processed the records between two of its cursors.
+    /// Commits the records that a member processed between two cursors (the positions that its polls returned).
     Member {
-        /// The group.
         group: GroupId,
-        /// The member.
         member: MemberId,
-        /// The cursor before the records. The group must not be past it, nor have unread records before it.
+        /// The member's positions before the processed records. The commit fails if the group has already committed
+        /// beyond them, or still has unread records before them.
         from: GroupCursor,
-        /// The cursor after the records.
+        /// The member's positions after the processed records, which become the committed offsets.
         to: GroupCursor,
-        /// Whether the records before `from` count as processed. The caller then sees to it that none of them belongs
-        /// to a failed transaction.
+        /// Whether the records before `from` also count as processed. The caller must then ensure that none of them was
+        /// processed in a transaction that failed.
         is_cumulative: bool,
     },
-    /// A group without members gets these offsets.
+    /// Commits explicit offsets for a group that has no members.
     Offsets {
         /// The group, which need not exist.
         group: GroupId,
-        /// The offsets. For a condition, a missing offset counts as 0.
+        /// The offsets to commit. A conditional commit treats a partition without a committed offset as being at 0.
         commits: Vec<OffsetCommit>,
     },
 }
 
-/// Offsets that have passed the checks which need no coordinator.
+/// A transaction's offset commit that is validated locally and ready to be sent to the group coordinator.
 #[derive(Debug)]
 pub(crate) struct PreparedOffsets {
     pub(crate) coordinator: PartitionRef,
@@ -55,14 +54,14 @@ pub(crate) struct PreparedOffsets {
 }
 
 impl PreparedOffsets {
-    /// Whether they are of a member that advances in no partition.
+    /// Whether a member's `from` and `to` positions are equal in every partition, so that the commit advances nothing.
     pub(crate) fn has_equal_cursors(&self) -> bool {
         self.offsets.member.is_some() && self.offsets.commits.is_empty()
     }
 }
 
 impl Gateway {
-    /// Checks the rights and the offsets. It writes none of them.
+    /// Checks permissions and validates the offsets, without writing anything.
     pub(crate) async fn prepare_offsets(&self, progress: GroupProgress) -> Result<PreparedOffsets, Error> {
         let (group, offsets) = match progress {
             GroupProgress::Member { group, member, from, to, is_cumulative } => {
@@ -78,15 +77,21 @@ impl Gateway {
         };
 
         if offsets.commits.len() > OFFSETS_MAX {
-            return Err(violation("/group", "out-of-range", format!("a step commits at most {OFFSETS_MAX} offsets")));
+            return Err(violation(
+                "/group",
+                "out-of-range",
+                format!("one transaction step can commit at most {OFFSETS_MAX} offsets"),
+            ));
         }
         Ok(PreparedOffsets { coordinator: self.coordinator(&group).await?, group, offsets })
     }
 
-    /// Makes the offsets pending, and returns when they are acknowledged. The caller limits the time.
+    /// Writes a transaction's offsets as pending, and returns when the write is acknowledged. The caller applies the
+    /// timeout.
     ///
-    /// A member's cursor passes markers, aborted records and gaps by itself. If the group is behind it by no more than
-    /// those, the call is repeated with the group's offset as the condition.
+    /// The write expects the group's committed offset to equal the member's starting position. The two can differ
+    /// harmlessly, because members skip transaction markers, aborted records and deleted records without committing. If
+    /// only those lie between them, the write is retried with the committed offset as the expected value.
     pub(crate) async fn write_offsets(
         &self,
         prepared: PreparedOffsets,
@@ -114,7 +119,7 @@ impl Gateway {
         }
     }
 
-    /// Whether a reader gets a record at one of these offsets, or may get one when an open transaction ends.
+    /// Whether the offset range contains a record that a consumer can read, now or once an open transaction commits.
     async fn may_have_records(&self, at: &TopicPartition, offsets: Range<Offset>) -> Result<bool, Error> {
         let topic = self.topic(at.topic.as_str())?;
         let log = self.open_log(&topic, at.partition).await?;
@@ -125,7 +130,7 @@ impl Gateway {
 
         let mut from = log.after_hole(offsets.start.max(readable.start));
         while from < offsets.end {
-            // Retention can overtake the search. The client then repeats its request.
+            // Retention can delete the records during the search. The client then retries its request.
             let (batches, next) =
                 log.read(from, SEARCH_BYTES, self.response_memory()).await?.ok_or(Error::LeaderUnavailable)?;
             let wanted = from..offsets.end;
@@ -138,11 +143,11 @@ impl Gateway {
         Ok(false)
     }
 
-    /// `cursor` at the committed offsets, in those of its partitions that the member still has. Pending offsets do not
-    /// count: a poll with the result would acknowledge them, also after their abort.
+    /// Returns `cursor` reset to the committed offsets, for the partitions that the member still owns. Pending offsets
+    /// are ignored, because a poll with the result would commit them even if their transaction aborted.
     ///
     /// # Errors
-    /// A missing right, or [`Error::LeaderUnavailable`].
+    /// A missing permission, or [`Error::LeaderUnavailable`].
     pub async fn committed_cursor(
         &self,
         group: &GroupId,
@@ -167,7 +172,7 @@ impl Gateway {
         Ok(GroupCursor { presented: cursor.presented, positions, origins: BTreeMap::new() })
     }
 
-    /// The offsets that `to` advances, each with its position in `from` as the condition.
+    /// Builds a commit for each partition in which `to` has advanced, conditional on the position in `from`.
     async fn offsets_between(
         &self,
         member: MemberId,
@@ -186,7 +191,7 @@ impl Gateway {
             }
 
             let Some(topic) = names.entry(id).or_insert_with(|| image.topics.values().find(|it| it.id == id)) else {
-                // The topic is deleted, with the offsets that would show a repeated request. Only its id is left.
+                // If the topic was deleted, so were the offsets that would reveal a retry. Only its id is known.
                 let topic =
                     TopicName::new(&id.get().to_string()).map_err(|error| Error::Internal(error.to_string()))?;
                 return Err(CommitError::NotAssigned { partition: TopicPartition { topic, partition } }.into());
@@ -204,7 +209,7 @@ impl Gateway {
     }
 }
 
-/// Whether the batches have a record at one of these offsets. Markers do not count.
+/// Whether the batches contain a record in the offset range. Transaction markers do not count.
 fn has_record(batches: Bytes, offsets: Range<Offset>) -> Result<bool, Error> {
     for batch in StoredBatches::new(batches) {
         let batch = batch?;
@@ -223,7 +228,7 @@ fn has_record(batches: Bytes, offsets: Range<Offset>) -> Result<bool, Error> {
     Ok(false)
 }
 
-/// The commit for the records from `start` to `end`; `None` if both mean the same offset.
+/// Builds the conditional commit that advances one partition from `start` to `end`; `None` if they are the same offset.
 fn advance(
     log: &LogState,
     partition: TopicPartition,
@@ -231,14 +236,18 @@ fn advance(
     end: CursorPosition,
 ) -> Result<Option<OffsetCommit>, Error> {
     let CursorPosition { next_offset, leader_epoch, .. } = end;
-    // Without a start, or after the log has lost the records, no condition could refuse a repeated request.
+    // Without a start position, or if the log has lost the records, no condition could detect a retry.
     let Some(start) = start.filter(|_| log.resume_at(next_offset, leader_epoch) == next_offset) else {
         return Err(CommitError::OffsetChanged { partition, current: None }.into());
     };
 
     let start = log.resume_at(start.next_offset, start.leader_epoch);
     if start > next_offset {
-        return Err(violation("/group/cursor", "out-of-range", format!("it is before from_cursor in {partition}")));
+        return Err(violation(
+            "/group/cursor",
+            "out-of-range",
+            format!("cursor is before from_cursor in {partition}; a transaction cannot move a member backwards"),
+        ));
     }
     let commit = OffsetCommit { partition, next_offset, leader_epoch, metadata: String::new(), expected: Some(start) };
     Ok((start < next_offset).then_some(commit))

@@ -1,4 +1,4 @@
-//! Why a produce failed.
+//! The errors of a produce request.
 
 use tidegate_model::error::Error;
 use tidegate_types::{BatchError, ErrorCode, PartitionIndex};
@@ -10,10 +10,10 @@ use crate::stored::append::AppendReceipt;
 /// Why a produce failed. Unless the variant says otherwise, nothing was written.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProduceError {
-    /// Records break rules.
+    /// Some records failed validation.
     #[error("{0}")]
     Records(RecordErrors),
-    /// Records of a stored batch break rules.
+    /// Some records in a batch that the client encoded itself failed validation.
     #[error("{}", stored_detail(errors))]
     StoredRecords {
         /// The index of the batch in the request.
@@ -22,14 +22,14 @@ pub enum ProduceError {
         errors: RecordErrors,
     },
     /// The request has no records.
-    #[error("at least one record is needed")]
+    #[error("at least one record is needed in a produce request")]
     Empty,
-    /// The request has more records, or more stored batches, than the limit.
-    #[error("a request has at most {limit} {what}")]
+    /// The request has more records, or more client-encoded batches, than the limit.
+    #[error("a request can have at most {limit} {what}; split it into several requests")]
     TooMany {
-        /// `records` or `batches`.
+        /// What the request has too many of: `records` or `batches`.
         what: &'static str,
-        /// [`tidegate_types::Limits::records_per_request`].
+        /// The maximum per request, [`tidegate_types::Limits::records_per_request`].
         limit: usize,
     },
     /// Records that have to be in one batch exceed the topic's `max.message.bytes`.
@@ -37,7 +37,7 @@ pub enum ProduceError {
     TooLarge {
         /// The index of the record, if one record is too large by itself.
         index: Option<usize>,
-        /// The size of the batch, at least.
+        /// A lower bound on the size of the batch.
         actual: usize,
         /// The topic's `max.message.bytes`.
         limit: usize,
@@ -47,40 +47,39 @@ pub enum ProduceError {
     PartitionNotFound {
         /// The index of the record.
         index: usize,
-        /// [`Error::PartitionNotFound`].
+        /// The underlying [`Error::PartitionNotFound`].
         error: Error,
     },
-    /// A stored batch is damaged, too large, or of a kind that clients must not write.
+    /// A client-encoded batch is corrupt, too large, or of a kind that clients must not write.
     #[error("{error}")]
     Batch {
         /// The index of the batch in the request.
         batch: usize,
-        /// The cause.
         error: BatchError,
     },
-    /// The stored batches unpack to more than a request may have.
-    #[error("the batches unpack to more than {limit} bytes")]
+    /// The decompressed batches exceed the maximum request size.
+    #[error("the batches decompress to more than {limit} bytes; send less data in one request")]
     DecompressedTooLarge {
-        /// [`tidegate_types::Limits::body_bytes`].
+        /// The maximum request size, [`tidegate_types::Limits::body_bytes`].
         limit: usize,
     },
     /// The records of a request take more memory than a partition can queue.
     #[error("the records take more than {limit} bytes when they are encoded: send fewer in one request")]
     RecordsTooLarge {
-        /// [`tidegate_types::Limits::partition_in_flight_bytes`].
+        /// The bytes that a partition can queue, [`tidegate_types::Limits::partition_in_flight_bytes`].
         limit: usize,
     },
-    /// The copies do not follow the expected offset, or overlap.
+    /// Batches that must keep their offsets, as in a restore, do not follow the expected offset or overlap each other.
     #[error("{0}")]
     CopiesOutOfPlace(BatchError),
-    /// A stored batch has a producer id, but the request has an `Idempotency-Key`.
-    #[error("the batch has a producer id, which says the same: drop it, or the key")]
+    /// The request uses two deduplication methods at once: a batch's producer id and an `Idempotency-Key`.
+    #[error("a batch with a producer id cannot be sent with an Idempotency-Key; remove one of the two")]
     TwoIdentities,
     /// The request as a whole failed. [`Error::code`] tells whether something may have been written.
     #[error(transparent)]
     Refused(#[from] Error),
-    /// Some partitions have confirmed their records and others have not.
-    #[error("{} of {} partitions failed to confirm their records", .0.failed().count(), .0.partitions.len())]
+    /// Some partitions acknowledged their records and others did not.
+    #[error("{} of {} partitions did not acknowledge their records", .0.failed().count(), .0.partitions.len())]
     Partial(PartialWrite),
 }
 
@@ -94,7 +93,7 @@ pub struct PartialWrite {
 }
 
 impl PartialWrite {
-    /// The errors of the partitions that have not confirmed their records.
+    /// The errors of the partitions that did not acknowledge their records.
     pub fn failed(&self) -> impl Iterator<Item = &Error> {
         self.partitions.iter().filter_map(|(_, result)| result.as_ref().err())
     }
@@ -119,9 +118,9 @@ impl ProduceError {
 fn stored_detail(errors: &RecordErrors) -> String {
     let first =
         errors.listed.first().map(|error| format!("record {}: {}", error.index, error.detail)).unwrap_or_default();
-    if errors.count > 1 { format!("{} records break rules; the first: {first}", errors.count) } else { first }
+    if errors.count > 1 { format!("{} records are invalid; the first error: {first}", errors.count) } else { first }
 }
 
 fn too_large_subject(index: Option<usize>) -> String {
-    index.map_or_else(|| "what is to be one batch".to_owned(), |index| format!("record {index}"))
+    index.map_or_else(|| "the batch for one partition".to_owned(), |index| format!("record {index}"))
 }

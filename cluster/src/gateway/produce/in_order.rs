@@ -1,5 +1,5 @@
-//! Producing for clients that send each batch to its leader themselves, in order, as Kafka's do. Each partition has its
-//! own result. Nothing is forwarded, and a full queue makes the caller wait.
+//! The produce path for clients that send each batch directly to its leader, in order, as Kafka clients do. Each
+//! partition has its own result. Nothing is forwarded, and a full append queue makes the caller wait.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,11 +24,12 @@ use crate::idempotence::check_assigned;
 use crate::limits::Permits;
 use crate::stored::append::{Acks, AppendReceipt, Payload, PendingAppend};
 
-/// After this time of unpacking, other callers get the core.
+/// How long one caller may decompress batches before it yields the thread to other callers.
 const TIME_SLICE: Duration = Duration::from_millis(20);
-/// Kafka does not sync, so its clients may ask for less time than a sync takes.
+/// The minimum produce timeout. Kafka does not fsync before it acknowledges, so its clients may ask for less time than
+/// an fsync takes here.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
-/// Beyond this many errors of records in one request, each batch lists only its first.
+/// Once a request has this many record errors, each further batch lists only its first error.
 const LISTED_ERRORS_MAX: usize = 10_000;
 
 /// A topic that the caller may write to.
@@ -38,13 +39,11 @@ pub struct WritableTopic(Arc<Topic>);
 /// The batch of a request for one partition, not checked yet.
 #[derive(Debug)]
 pub struct SentBatch {
-    /// The topic.
     pub topic: WritableTopic,
-    /// The partition.
     pub partition: PartitionIndex,
-    /// Exactly one batch.
+    /// The encoded data, which must be exactly one record batch.
     pub bytes: Bytes,
-    /// The consent of the coordinator, if the batch belongs to a transaction.
+    /// For a transactional batch, proof that the coordinator has this partition in the open transaction.
     pub guard: Option<VerificationGuard>,
 }
 
@@ -58,7 +57,7 @@ pub struct QueuedBatch {
 }
 
 impl QueuedBatch {
-    /// Waits for the acknowledgement; with [`Acks::None`], for the write.
+    /// Waits until the batch is acknowledged or, with [`Acks::None`], until it is written.
     ///
     /// # Errors
     /// As [`PendingAppend::wait`].
@@ -67,7 +66,7 @@ impl QueuedBatch {
     }
 }
 
-/// The batches of one request on their way through the checks.
+/// The state of validating one request's batches.
 struct Checks {
     gateway: Gateway,
     unchecked: VecDeque<SentBatch>,
@@ -76,6 +75,8 @@ struct Checks {
 }
 
 impl Gateway {
+    /// Finds a topic and checks that the caller may produce to it.
+    ///
     /// # Errors
     /// [`Error::Access`], [`Error::TopicNotFound`], [`Error::TopicRestoring`]; [`Error::Invalid`] for internal topics.
     pub fn writable_topic(&self, name: &str) -> Result<WritableTopic, Error> {
@@ -85,8 +86,8 @@ impl Gateway {
         Ok(WritableTopic(topic))
     }
 
-    /// Checks and queues batches. Returns the result of each, in their order. A batch with an error is not written.
-    /// `memory` counts the batches, and each keeps it until it is written.
+    /// Validates and queues batches, and returns their results in order. A batch with an error is not written. Each
+    /// batch holds the `memory` permit until it is written.
     pub async fn produce_in_order(
         &self,
         sent: Vec<SentBatch>,
@@ -141,7 +142,7 @@ impl Gateway {
                 return Ok(checks.checked);
             }
             if Instant::now() >= deadline {
-                return Err(Error::Overloaded { what: "batches to unpack" });
+                return Err(Error::Overloaded { what: "batches to decompress" });
             }
         }
     }
@@ -220,7 +221,7 @@ fn only_batch(bytes: &Bytes, rules: &TopicRules<'_>) -> Result<StoredBatch, Batc
     }
     let stored = StoredBatch::parse_sent(bytes)?;
     if stored.bytes().len() < bytes.len() {
-        return Err(BatchError::Rule("a request has one batch for each partition"));
+        return Err(BatchError::Rule("a request must have exactly one batch for each partition"));
     }
     Ok(stored)
 }

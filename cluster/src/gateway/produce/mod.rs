@@ -1,8 +1,8 @@
-//! Producing: records are validated and encoded while a request is read, then queued in all their partitions or in
-//! none.
+//! The produce path. Records are validated and encoded while the request is read, and then queued in all of their
+//! partitions or in none.
 //!
-//! A request with an identity may be a retry, and may break a rule that was added after the first try. Such a request
-//! is not refused before its partitions have been asked for the records.
+//! A request with an idempotency key or a sequence number may be a retry that was valid at its first attempt. If such a
+//! request fails validation, its partitions are first asked whether they already have the records.
 
 pub(super) mod error;
 pub(super) mod in_order;
@@ -45,7 +45,7 @@ use crate::idempotence::{KeyScope, producer_of_key};
 use crate::partition::Partition;
 use crate::stored::append::{Acks, BatchSequences, Payload};
 
-/// A produce whose records are being read. Nothing is written before [`Produce::submit`].
+/// A produce request whose records are being read. Nothing is written before [`Produce::submit`].
 #[derive(Debug)]
 pub struct Produce<'g> {
     gateway: &'g Gateway,
@@ -54,26 +54,28 @@ pub struct Produce<'g> {
     options: ProduceOptions,
     producer: Option<RequestProducer>,
     partitioner: Partitioner,
-    /// The caller's, if its token has a rule for records.
+    /// The caller's identity, if its token's scope restricts which records it may write or read.
     identity: Option<Arc<Identity>>,
     parts: Vec<Part<'g>>,
-    /// For each partition of the topic, its place in `parts`; 0 if it has the first part or none. Empty until there is
-    /// a second part.
+    /// Maps a partition index to the position of that partition's batch builder in `parts`. It stays empty while the
+    /// request has only one partition. An entry of 0 means either the first builder or no builder yet.
     places: Vec<u32>,
-    /// For each record, its partition; incomplete if `is_final`.
+    /// The partition of each record. Incomplete if the request is certain to be rejected (`is_final`).
     records: Vec<RecordPlacement>,
     record_count: usize,
     /// The size of the encoded records.
     encoded_bytes: usize,
     batches: StoredPart,
     errors: RecordErrors,
-    /// The first error that concerns more than single records.
+    /// The first error that applies to the request as a whole rather than to one record.
     refusal: Option<ProduceError>,
-    /// Whether the request breaks a rule that has never allowed it. Then it is no retry of a written request.
+    /// Whether the request is certain to be rejected, because it is invalid under any topic config. A request that
+    /// violates only the current config may be a retry of an earlier successful write, so it is first looked up in its
+    /// partitions.
     is_final: bool,
 }
 
-/// The checked records of a produce that a transaction writes.
+/// A produce request's validated and encoded records, ready to be written as part of a transaction.
 #[derive(Debug)]
 pub(super) struct CheckedRecords {
     pub(super) topic: Arc<Topic>,
@@ -90,11 +92,11 @@ impl CheckedRecords {
     }
 }
 
-/// Stored batches, all for the partition that the request names.
+/// The batches that the client encoded itself. They all go to the partition that the request names.
 #[derive(Debug, Default)]
 pub(super) struct StoredPart {
     batches: Vec<RecordBatch>,
-    /// The producer and the number of records of each batch that names a producer.
+    /// The producer id, epoch, sequence and record count of each batch that has a producer id.
     sequences: BatchSequences,
     /// The number of batches that have been read.
     count: usize,
@@ -104,14 +106,14 @@ impl Gateway {
     /// Begins a produce to `topic`, under the topic's current configuration.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and
+    /// [`Error::TopicNotFound`], even if another topic has taken the name; [`Error::Invalid`] for internal topics and
     /// for a producer's epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the
     /// cluster starts for the first time.
     pub fn produce(&self, topic: &Topic, options: ProduceOptions) -> Result<Produce<'_>, Error> {
         self.produce_within(topic, options, &self.broker.config().limits)
     }
 
-    /// As [`Gateway::produce`], with other limits than those of the node.
+    /// As [`Gateway::produce`], but with the given limits instead of the node's.
     pub(super) fn produce_within<'g>(
         &'g self,
         topic: &Topic,
@@ -123,14 +125,18 @@ impl Gateway {
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
         self.check_not_internal(&topic.name)?;
         if options.expected_offset.is_some() && options.partition.is_none() {
-            return Err(violation("/expected_offset", "needs-partition", "a condition needs a partition"));
+            return Err(violation(
+                "/expected_offset",
+                "needs-partition",
+                "expected_offset requires an explicit partition",
+            ));
         }
         let identity = self.bound_identity();
         match &mut options.identity {
             RequestIdentity::Key(key) if self.has_scope() => *key = self.own_key(key),
-            // Another page could use up the numbers.
+            // Another web page with the same scope could consume this producer's sequence numbers.
             RequestIdentity::Sequence { producer, .. } if self.has_scope() => {
-                self.refuse_record_rules("number its records; send an Idempotency-Key")?;
+                self.refuse_record_rules("use sequence numbers; send an Idempotency-Key instead")?;
                 *producer = self.own_key(producer);
             }
             _ => {}
@@ -165,7 +171,8 @@ impl Gateway {
 }
 
 impl<'g> Produce<'g> {
-    /// Adds a field of the content that a retry under the same `Idempotency-Key` must repeat.
+    /// Adds a field to the hash of the request's content, which must match when the request is retried with the same
+    /// `Idempotency-Key`.
     pub fn add_content(&mut self, field: &[u8]) {
         if let Some(producer) = &mut self.producer {
             producer.add_content(field);
@@ -216,45 +223,48 @@ impl<'g> Produce<'g> {
         Ok(())
     }
 
-    /// The number of records that the request can have, if it may be divided. Records that a producer numbers take one
-    /// batch, because a partition knows a producer only by its last batches.
+    /// The maximum number of records in the request, if a partition's records may be split into several batches; `None`
+    /// if they may not. A request with sequence numbers is never split, because a partition remembers only a producer's
+    /// last few batches.
     fn divisible_records(&self) -> Option<usize> {
         self.options.divisible_records.filter(|_| !matches!(self.options.identity, RequestIdentity::Sequence { .. }))
     }
 
-    /// Adds a record that the protocol could not read as one: the request is refused, whatever the topic's rules are.
+    /// Reports a record that the protocol could not parse. The request is then rejected regardless of the topic's
+    /// config.
     pub fn reject(&mut self, error: RecordError) {
         self.note(error);
         self.record_count += 1;
     }
 
-    /// The number of records so far.
+    /// The number of records added to the request so far.
     pub fn record_count(&self) -> usize {
         self.record_count
     }
 
-    /// The error that the request will be refused with, unless it was written before.
+    /// The request's validation error, if any. The client gets this error, except when the request turns out to be a
+    /// retry of a successful write, in which case it gets the original result.
     pub fn refusal(&self) -> Option<ProduceError> {
         let records = || (self.errors.count > 0).then(|| ProduceError::Records(self.errors.clone()));
         self.refusal.clone().or_else(records)
     }
 
-    /// Whether a stored batch has a producer that numbers its records.
+    /// Whether the request has a client-encoded batch with a producer id and sequence number.
     pub fn is_numbered_batch(&self) -> bool {
         self.batches.sequences.iter().any(|(producer, _)| !producer.is_idempotency_key())
     }
 
-    /// Queues the records in all partitions, or in none. They are written in the order of these calls.
+    /// Queues the records in all of their partitions, or in none. Requests are written in the order of submission.
     ///
     /// # Errors
-    /// The broken rules; [`Error::IdempotencyKeyReused`], [`Error::Overloaded`], [`Error::LeaderUnavailable`],
-    /// [`Error::Draining`], or what has stopped a partition's writer. Nothing was written.
+    /// Validation errors; [`Error::IdempotencyKeyReused`], [`Error::Overloaded`], [`Error::LeaderUnavailable`],
+    /// [`Error::Draining`], or the error that stopped a partition's writer. Nothing was written.
     pub fn submit(mut self) -> Result<PendingProduce, ProduceError> {
         let broker = &self.gateway.broker;
         if broker.is_draining() {
             return Err(Error::Draining.into());
         }
-        // The body of a request may arrive long after its head.
+        // Check the node lease again, because a request's body may arrive long after its headers.
         if broker.node_lease().is_expired() {
             return Err(Error::NodeLeaseExpired.into());
         }
@@ -309,17 +319,19 @@ impl<'g> Produce<'g> {
         })
     }
 
-    /// `None` unless another node can have an earlier copy of this request to one partition.
+    /// Returns the partition and producer sequences under which an earlier attempt of this request would be stored, for
+    /// use if its `expected_offset` check fails. `None` on a single node, or if the request names no partition or is
+    /// not deduplicated.
     fn first_attempt(&self, sequences: &[BatchSequences]) -> Option<Box<FirstAttempt>> {
         let broker = Some(self.gateway.broker.clone()).filter(|broker| !broker.leaders().is_alone())?;
         let sequences = sequences.first().filter(|sequences| !sequences.is_empty())?.clone();
         Some(Box::new(FirstAttempt { broker, of: PartitionRef::new(&self.topic, self.options.partition?), sequences }))
     }
 
-    /// Ends a produce without writing it.
+    /// Returns the validated records without writing them.
     ///
     /// # Errors
-    /// The broken rules.
+    /// Validation errors.
     pub(super) fn into_checked(mut self) -> Result<CheckedRecords, ProduceError> {
         assert!(self.batches.count == 0 && self.divisible_records().is_none(), "each partition has one set of records");
         if self.record_count == 0 {
@@ -336,7 +348,7 @@ impl<'g> Produce<'g> {
         Ok(CheckedRecords { topic: self.topic, expected_offset, sets, placements: self.records })
     }
 
-    /// The stamps of the batches for one partition; none if a retry cannot be recognised.
+    /// The producer id, epoch and sequence of each batch for one partition. Empty if the request is not deduplicated.
     fn sequences_of(&self, part: &Part<'_>) -> Result<BatchSequences, Error> {
         let Some(producer) = &self.producer else { return Ok(BatchSequences::new()) };
         let RequestIdentity::Key(key) = &self.options.identity else {
@@ -347,8 +359,8 @@ impl<'g> Produce<'g> {
         }
         let image = self.gateway.metadata().image;
         let of_batch = |(piece, records): (u64, u32)| {
-            // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused,
-            // because some of its records could be written twice.
+            // If `max.message.bytes` was changed to or from less than 1 MiB, a retry is split into different batches.
+            // It is rejected, because some of its records could be written twice.
             let content = producer.content_with(&records.to_be_bytes());
             Ok((producer_of_key(&image, self.gateway.caller(), self.key_scope(), key, piece, content)?, records))
         };
@@ -359,7 +371,7 @@ impl<'g> Produce<'g> {
         key_scope(&self.topic, self.options.routing.map(|routing| routing.used))
     }
 
-    /// Asks the partitions for the records of a request that breaks a rule, if the request can be a retry.
+    /// For an invalid request that may be a retry, asks the partitions whether they already have its records.
     fn search(
         self,
         refusal: ProduceError,
@@ -398,7 +410,7 @@ impl<'g> Produce<'g> {
         })
     }
 
-    /// Encodes a record into its part and returns its timestamp. The error of a broken rule is kept.
+    /// Encodes a record into its partition's batch and returns its timestamp. A validation error is saved for later.
     fn encode(&mut self, place: usize, record: &NewRecord<'_>) -> Result<i64, ProduceError> {
         let unchecked = record.timestamp.unwrap_or_default();
         if let Some(actual) = self.rules.excess_bytes(record) {
@@ -429,8 +441,8 @@ impl<'g> Produce<'g> {
         Ok(timestamp.millis())
     }
 
-    /// Checks the sizes after a record was added to a batch that had `before` bytes. It is for requests whose body does
-    /// not bound them: those that may be divided, and those to which a token's rule adds.
+    /// Checks size limits after a record was added to a batch of `before` bytes. This is needed when the body size does
+    /// not bound the encoded size: the request may be split, or the token's scope adds data to each record.
     fn check_growth(&mut self, place: usize, before: usize) -> Result<(), ProduceError> {
         let bytes = self.parts[place].set.bytes();
         // Small records, and headers that each record repeats, take far more memory than in the request.
@@ -448,19 +460,20 @@ impl<'g> Produce<'g> {
         Ok(())
     }
 
-    /// Keeps the error of the record that is read now.
+    /// Saves a validation error for the current record.
     fn note(&mut self, error: RecordError) {
         self.is_final |= !error.rule.depends_on_topic();
         self.errors.push(RecordError { index: self.record_count, ..error });
     }
 
-    /// Notes if the records for one partition make a larger batch than the topic accepts.
+    /// Saves an error if one partition's records make a batch larger than the topic's `max.message.bytes`.
     fn check_batch_sizes(&mut self) {
         let limit = self.rules.batch_bytes_max;
         let sizes = self.parts.iter().map(|part| BATCH_HEADER_BYTES + part.set.bytes());
         let Some((place, actual)) = sizes.enumerate().find(|(_, actual)| *actual > limit) else { return };
         if self.refusal().is_none() {
-            // Of several records none is too large by itself, and they may be sent in several requests.
+            // Name a record only if it is alone. Otherwise no single record is too large, and the client can split the
+            // request.
             let mut of_part =
                 self.records.iter().enumerate().filter(|(_, record)| record.part == place).map(|(index, _)| index);
             let index = of_part.next().filter(|_| of_part.next().is_none());
@@ -468,7 +481,7 @@ impl<'g> Produce<'g> {
         }
     }
 
-    /// The sequence after this request, if its producer numbers its records.
+    /// The producer's next sequence number after this request, if it uses sequence numbers.
     fn next_sequence(&self, producer: Option<ProducerSequence>) -> Option<i32> {
         let records = u32::try_from(self.record_count).unwrap_or(u32::MAX);
         let (producer, records) =
@@ -483,7 +496,8 @@ impl<'g> Produce<'g> {
         self.places.get(partition.get() as usize).map(|place| *place as usize).filter(|place| *place > 0)
     }
 
-    /// The place in `parts` of a partition's records. A new part has room for `record`.
+    /// Returns the index in `parts` of the batch builder for a partition. A missing builder is created with room for
+    /// `record`.
     fn part_of(&mut self, partition: PartitionIndex, record: &NewRecord<'_>) -> Result<usize, Error> {
         if let Some(place) = self.place_of(partition) {
             return Ok(place);
@@ -516,8 +530,8 @@ impl<'g> Produce<'g> {
     }
 }
 
-/// Refuses a request whose `Idempotency-Key` the partition knows from another request. So nothing of it is written to
-/// other partitions.
+/// Rejects a request if a partition has seen its `Idempotency-Key` with different content. Checking up front keeps the
+/// request from being written to its other partitions.
 fn check_keys(
     partition: &Partition,
     mut sequences: impl Iterator<Item = (ProducerSequence, u32)>,
@@ -529,7 +543,7 @@ fn check_keys(
     if sequences.any(is_other) { Err(Error::IdempotencyKeyReused) } else { Ok(()) }
 }
 
-/// What each partition has to write.
+/// Builds the payload to append to each partition.
 fn payloads(
     parts: Vec<Part<'_>>,
     sequences: &[BatchSequences],

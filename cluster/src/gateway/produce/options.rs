@@ -12,28 +12,31 @@ use crate::gateway::Gateway;
 use crate::idempotence::{KeyScope, producer_of_key};
 use crate::stored::append::Acks;
 
-/// What applies to all records of a produce.
+/// Options that apply to all records of a produce request.
 #[derive(Debug, Clone, Default)]
 pub struct ProduceOptions {
-    /// How a retry is recognised.
+    /// The idempotency key or sequence number by which a retry of the request is recognised.
     pub identity: RequestIdentity,
-    /// The number of the first record, if one request is written in several pieces. Each piece has an identity of its
-    /// own.
+    /// For a streamed request that is written in several appends, the index of this append's first record. Each append
+    /// is deduplicated separately.
     pub piece: u64,
-    /// The number of records that the request can have, if those for one partition may take several batches. They are
-    /// still written together. `None` for [`tidegate_types::Limits::records_per_request`] and one batch.
+    /// If set, overrides the maximum number of records, and allows a partition's records to be split into several
+    /// batches that are written together. `None` means [`tidegate_types::Limits::records_per_request`] and one batch
+    /// per partition.
     pub divisible_records: Option<usize>,
-    /// The partition of all records.
+    /// The partition to which all records are written, if the request names one.
     pub partition: Option<PartitionIndex>,
-    /// The records are written only if `partition` has no record at or after this offset, and has reached it.
+    /// Makes the write conditional: the log of `partition` must have reached this offset, and have no record at or
+    /// after it.
     pub expected_offset: Option<Offset>,
     /// The partition of records without a key; `None` lets the gateway choose.
     pub keyless_partition: Option<PartitionIndex>,
-    /// The result of [`crate::gateway::Gateway::route`].
+    /// The partition count with which to route records, so that a retry reaches the same partitions.
+    /// [`crate::gateway::Gateway::route`] fills it in.
     pub routing: Option<KeyRouting>,
     /// When the produce is acknowledged.
     pub acks: Acks,
-    /// How long the records wait for a leader on another node; `None` for some seconds.
+    /// How long the records wait for a leader on another node; `None` uses a default of a few seconds.
     pub timeout: Option<Duration>,
     /// Whether later requests may be submitted before this one is answered, and must not be written before it.
     pub is_pipelined: bool,
@@ -41,25 +44,27 @@ pub struct ProduceOptions {
     pub request_bytes: usize,
 }
 
-/// The numbers of partitions for a request with an `Idempotency-Key` whose partitions the gateway chooses.
+/// Lets a retry with an `Idempotency-Key` reach the same partitions as the first attempt, even if partitions were added
+/// in between.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyRouting {
-    /// The number that the topic had when the key was looked for.
+    /// The topic's partition count when the idempotency key was looked up.
     pub(super) known: u32,
-    /// The number over which the records are spread.
+    /// The partition count used to assign records to partitions. A retry uses the count of its first attempt.
     pub(super) used: u32,
 }
 
 impl KeyRouting {
-    /// The routing of a request; `None` if it needs none. One that has not looked for its key knows only the topic's
-    /// first number.
+    /// Returns the partition counts with which a request's records are routed, or `None` if it has no idempotency key
+    /// or names its partition. If the key was not looked up, the topic's original partition count is used.
     pub(super) fn of(topic: &Topic, options: &ProduceOptions) -> Option<Self> {
         let first = topic.growth.first().unwrap_or(topic.partition_count());
         options.routed_key().map(|_| options.routing.unwrap_or(Self { known: first, used: first }))
     }
 }
 
-/// The scope of keys whose records are spread over `partitions`. `None` is a request that names its partition.
+/// Returns the namespace in which a request's idempotency key is looked up. `partitions` is the partition count used to
+/// route the request's records, or `None` if the request names its partition.
 pub(super) fn key_scope(topic: &Topic, partitions: Option<u32>) -> KeyScope {
     KeyScope {
         topic: topic.id,
@@ -76,19 +81,19 @@ impl ProduceOptions {
     }
 }
 
-/// Finds the number of partitions with which a request with an `Idempotency-Key` was first written, so that its retry
-/// goes the same way.
+/// Finds the partition count with which a request with an `Idempotency-Key` was first written, so that a retry sends
+/// each record to the same partition.
 ///
-/// After partitions were added, the gateway asks the old partitions for the key. A partition that has answered takes no
-/// new request from a gateway that does not know of the change. So a first attempt that is still on its way is either
-/// found or refused.
+/// After partitions were added, the gateway looks up the key in the old partitions. Once a partition has replied, it
+/// rejects new requests from gateways that still use the old count. A first attempt that is still in flight is
+/// therefore either found or rejected.
 impl Gateway {
-    /// Completes the options of a request that may have an `Idempotency-Key` and no partition. It comes before
+    /// Fills in the routing of a request that has an `Idempotency-Key` and names no partition. Call this before
     /// [`Gateway::produce`].
     ///
     /// # Errors
-    /// As [`Gateway::produce`]; [`Error::LeaderUnavailable`] if partitions were added lately, and an old one does not
-    /// answer.
+    /// As [`Gateway::produce`]; [`Error::LeaderUnavailable`] if partitions were added recently and an old partition
+    /// does not respond.
     pub async fn route(&self, topic: &Topic, mut options: ProduceOptions) -> Result<ProduceOptions, Error> {
         let Some(key) = options.routed_key() else { return Ok(options) };
         let topic = self.topic_for(Operation::Write, topic.name.as_str())?;
@@ -104,7 +109,7 @@ impl Gateway {
         Ok(options)
     }
 
-    /// The one of the `earlier` numbers of partitions with which a key was written.
+    /// Returns which of the `earlier` partition counts an idempotency key was written with, if any.
     async fn find_key(&self, topic: &Topic, earlier: &[u32], key: &str, piece: u64) -> Result<Option<u32>, Error> {
         let image = self.metadata().image;
         let id_with =

@@ -1,4 +1,4 @@
-//! The records of one request for one partition: one batch, or several if the request may be divided.
+//! Collects one request's records for one partition into a batch, or into several if the request may be split.
 
 use tidegate_types::limits::{BATCH_HEADER_BYTES, COALESCE_BYTES_MAX};
 use tidegate_types::{PartitionIndex, ProducerSequence, RecordSet, RecordSetBuilder};
@@ -6,17 +6,17 @@ use tidegate_types::{PartitionIndex, ProducerSequence, RecordSet, RecordSetBuild
 use super::topic_rules::TopicRules;
 use crate::stored::append::Payload;
 
-/// The records for one partition.
+/// Builds the batches for one partition of a produce request.
 #[derive(Debug)]
 pub(super) struct Part<'l> {
     pub(super) partition: PartitionIndex,
-    /// The batches before the last one, and the number of records of each.
+    /// The completed batches, each with its record count.
     full: Vec<(RecordSet, u32)>,
-    /// The last batch.
+    /// The batch that is currently being filled.
     pub(super) set: RecordSetBuilder<'l>,
-    /// The number of records of the last batch, those included that break a rule.
+    /// The number of records in the last batch, including invalid ones.
     pub(super) records: u32,
-    /// The largest size that these records can have.
+    /// An upper bound on the encoded size of the last batch's records.
     bytes_max: usize,
 }
 
@@ -25,8 +25,8 @@ impl<'l> Part<'l> {
         Self { partition, full: Vec::new(), set, records: 0, bytes_max: 0 }
     }
 
-    /// Begins another batch if a record of up to `bytes` may not fit into the last one. Encoded records have other
-    /// sizes at another time, so they do not count: a retry must have the same batches.
+    /// Starts a new batch if a record of up to `bytes` might not fit into the last one. This uses upper bounds, because
+    /// actual encoded sizes depend on the current time and a retry must be split into the same batches.
     pub(super) fn make_room(&mut self, bytes: usize, rules: &TopicRules<'l>) {
         let is_full = usize::try_from(self.records).is_ok_and(|records| records >= rules.limits.records_per_request)
             || BATCH_HEADER_BYTES + self.bytes_max + bytes > rules.batch_bytes_max.min(COALESCE_BYTES_MAX);
@@ -48,7 +48,7 @@ impl<'l> Part<'l> {
         self.full.iter().map(|(_, records)| *records).chain([self.records])
     }
 
-    /// What the partition has to write. `sequences` has one for each batch, or none.
+    /// Builds the payload to append. `sequences` has one entry for each batch, or is empty.
     pub(super) fn into_payload(self, sequences: &[(ProducerSequence, u32)]) -> Payload {
         let mut sequences = sequences.iter().map(|(producer, _)| *producer);
         if self.full.is_empty() {

@@ -6,7 +6,7 @@ use tidegate_types::{PartitionIndex, partitioner};
 use super::topic_rules::{NewRecord, RecordError, RecordField, RecordRule};
 use crate::gateway::Gateway;
 
-/// The partitions of one request's records.
+/// Assigns one request's records to partitions.
 #[derive(Debug)]
 pub(super) struct Partitioner {
     /// The partition that the request names: all its records belong there.
@@ -22,8 +22,8 @@ impl Partitioner {
         Self { fixed, keyless, partition_count }
     }
 
-    /// The partition of a record: the request's, else the record's own, else that of its key. The topic may not have
-    /// it.
+    /// Chooses a record's partition: the partition that the request names, else the one that the record names, else by
+    /// the record's key. Does not check that the partition exists.
     pub(super) fn partition_of(
         &mut self,
         gateway: &Gateway,
@@ -33,7 +33,7 @@ impl Partitioner {
         match (self.fixed, record.partition, record.key) {
             // A partition that the topic does not have is refused by `Produce::push`.
             (Some(fixed), Some(named), _) if named != fixed && topic.partition(named).is_some() => {
-                let detail = "the record names another partition than the path";
+                let detail = "the record's partition differs from the partition in the URL path";
                 Err(RecordError::new(RecordField::Partition, RecordRule::PartitionDiffers, detail))
             }
             (_, Some(partition), _) | (Some(partition), None, _) => Ok(partition),

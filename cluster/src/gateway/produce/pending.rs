@@ -1,5 +1,5 @@
-//! A produce that has been submitted: its records are queued, or its partitions are asked whether they have them
-//! already.
+//! Waits for the result of a submitted produce request, whose records are either being written or, for a possible
+//! retry, being looked up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::forward::PartitionCall;
 use crate::stored::append::{Acks, AppendReceipt, BatchSequences, PendingAppend};
 
-/// A produce that has been submitted. Its writes run to their end whether or not the result is awaited.
+/// A submitted produce request. Its writes run to completion whether or not the result is awaited.
 #[derive(Debug)]
 #[must_use = "the result of a produce has to be awaited, also with `Acks::None`"]
 pub struct PendingProduce {
@@ -28,7 +28,8 @@ pub struct PendingProduce {
     pub(super) first_attempt: Option<Box<FirstAttempt>>,
 }
 
-/// Where an earlier copy of a request with a condition would be.
+/// The partition and producer sequences with which to look up an earlier attempt of a produce with `expected_offset`. A
+/// successful attempt moves the log end, so without this lookup its retry could be reported as a conflict.
 #[derive(Debug)]
 pub(super) struct FirstAttempt {
     pub(super) broker: Broker,
@@ -37,8 +38,8 @@ pub(super) struct FirstAttempt {
 }
 
 impl FirstAttempt {
-    /// Replaces a failed condition by the receipt of the earlier copy, if the current leader has one. A replaced leader
-    /// does not know that copy.
+    /// If the `expected_offset` check failed but the current leader has an earlier attempt of this request, returns
+    /// that attempt's result instead. The failure may have come from a deposed leader that never saw the attempt.
     async fn settle(self, results: PartitionResults, deadline: Instant) -> Result<PartitionResults, Error> {
         if !matches!(results[..], [(_, Err(Error::Transaction(TransactionError::ConditionFailed { .. })))]) {
             return Ok(results);
@@ -51,7 +52,7 @@ impl FirstAttempt {
     }
 }
 
-/// What a retry must repeat, besides the records.
+/// The identifier that a client must send again with a retry, so that the records are not written twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RetryBy {
     /// The `Idempotency-Key`.
@@ -60,32 +61,32 @@ pub enum RetryBy {
     Sequence,
 }
 
-/// What the partitions do for a produce.
+/// Whether a submitted request's records are being written or only looked up.
 #[derive(Debug)]
 pub(super) enum State {
-    /// They write the records.
+    /// The partitions are writing the records.
     Writing(Vec<(PartitionIndex, PendingAppend)>),
-    /// They look for the records, and write nothing: a retry may break a rule that was added after the first try.
+    /// The partitions only look up the records, because the request is invalid now but may be a retry of a valid one.
     Searching {
         broker: Broker,
-        /// The partitions, and what they look for.
+        /// The partitions to ask, each with the producer sequences of the batches to look for.
         partitions: Vec<(PartitionRef, BatchSequences)>,
-        /// The result if no partition has the records.
+        /// The validation error to return if no partition has the records.
         refusal: Box<ProduceError>,
     },
 }
 
 impl PendingProduce {
-    /// How the client can repeat the request without writing its records twice; `None` if it cannot.
+    /// How the client can retry without creating duplicates; `None` if it cannot.
     pub fn retry_by(&self) -> Option<RetryBy> {
         if self.is_keyed { Some(RetryBy::Key) } else { self.next_sequence.map(|_| RetryBy::Sequence) }
     }
 
-    /// Waits for the acknowledgement, but no longer than `timeout`.
+    /// Waits up to `timeout` for the acknowledgement.
     ///
     /// # Errors
-    /// [`ProduceError::Refused`] if all partitions failed for the same reason, [`ProduceError::Partial`] if not all
-    /// did, or not for the same reason. For a request that breaks a rule and was not written before, the broken rule.
+    /// [`ProduceError::Refused`] if all partitions failed for the same reason, and [`ProduceError::Partial`] for any
+    /// other mix of failures. An invalid request that was not written before gets its validation error.
     pub async fn wait(self, timeout: Duration) -> Result<ProduceResponse, ProduceError> {
         let deadline = Instant::now() + timeout;
         let partitions = match self.state {
@@ -128,7 +129,7 @@ impl PendingProduce {
 
 type PartitionResults = Vec<(PartitionIndex, Result<AppendReceipt, Error>)>;
 
-/// Asks each partition for its copy of the records. A partition without one gives [`Error::NotWritten`].
+/// Asks each partition whether it already has the records. If not, its result is [`Error::NotWritten`].
 async fn search(
     broker: &Broker,
     partitions: Vec<(PartitionRef, BatchSequences)>,
@@ -146,7 +147,7 @@ async fn search(
     join_all(searches).await
 }
 
-/// The receipts, if all partitions gave one.
+/// Returns each partition's append result if all succeeded, and otherwise the request's error.
 fn all_receipts(
     results: PartitionResults,
     records: &[RecordPlacement],

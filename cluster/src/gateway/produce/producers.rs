@@ -1,4 +1,4 @@
-//! Producer ids, and the names that are bound to them.
+//! Assigns producer ids, and binds producer names to them.
 
 use std::borrow::Cow;
 
@@ -11,26 +11,25 @@ use tidegate_model::security::{AccessError, Operation, QuotaKind, Resource};
 use crate::gateway::Gateway;
 use crate::idempotence::ProducerIdentity;
 
-/// A bound producer name. It lacks the producer id, because that is a secret of the owner.
+/// A producer name that is registered (bound) to a producer id. The id is omitted, because only the owner may know it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoundName {
-    /// The user that has bound it; [`Principal::ANONYMOUS`] without accounts.
+    /// The user that registered the producer name; [`Principal::ANONYMOUS`] if authentication is off.
     pub owner: Principal,
-    /// The name.
     pub name: String,
-    /// Its current epoch.
+    /// The producer's current epoch.
     pub epoch: i64,
 }
 
 impl BoundName {
-    /// Its place in [`Gateway::list_producers`].
+    /// This name's pagination key in [`Gateway::list_producers`].
     pub fn place(&self) -> String {
         stored_name(&self.owner, &self.name).into_owned()
     }
 }
 
 impl Gateway {
-    /// Assigns a producer id without a name.
+    /// Assigns a new producer id that is not registered under a producer name.
     ///
     /// # Errors
     /// [`AccessError::QuotaExceeded`] after too many ids; [`Error::Quorum`].
@@ -39,18 +38,18 @@ impl Gateway {
         Ok(ProducerIdentity { producer_id: self.broker.producer_ids().assign().await?, epoch: 0 })
     }
 
-    /// Binds a producer's name to an id, if it has none, and begins its next epoch. Writes under earlier epochs are
-    /// refused from then on.
+    /// Assigns a producer id to a producer name if it has none, and bumps its epoch, which fences writes with earlier
+    /// epochs.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the caller has too many names; else as [`Gateway::init_producer`].
+    /// [`Error::Invalid`] if the caller has too many names; otherwise as [`Gateway::init_producer`].
     pub async fn bind_producer(&self, name: &str) -> Result<ProducerIdentity, Error> {
         self.authorize_names()?;
         self.admit_producer()?;
         self.broker.producer_ids().bind(&self.producer_name(name)).await
     }
 
-    /// Removes the binding of a producer's name. Returns whether there was one.
+    /// Deletes the mapping from a producer name to its producer id. Returns whether it existed.
     ///
     /// # Errors
     /// [`Error::Quorum`].
@@ -59,7 +58,8 @@ impl Gateway {
         self.broker.producer_ids().unbind(&self.producer_name(name)).await
     }
 
-    /// At most `limit` bound names after the [place](BoundName::place) `after`; with an owner, only its own.
+    /// Lists up to `limit` registered producer names after the [pagination key](BoundName::place) `after`, optionally
+    /// for one owner.
     ///
     /// # Errors
     /// [`AccessError`] without `describe` on the cluster.
@@ -78,8 +78,8 @@ impl Gateway {
         Ok(names.collect())
     }
 
-    /// Removes the binding of one name of any owner or, without a name, of all its names. A name that is not bound is
-    /// no error.
+    /// Deletes the mapping to a producer id for one of `owner`'s producer names, or for all of them if `name` is
+    /// `None`. An unknown name is ignored.
     ///
     /// # Errors
     /// [`AccessError`] unless the caller is an administrator; [`Error::Quorum`].
@@ -94,7 +94,8 @@ impl Gateway {
         result.map(drop).map_err(|rejection| Error::ClusterChangeRefused(rejection.to_string()))
     }
 
-    /// A name fences its user's producers in all topics, so also in those outside a scope.
+    /// Forbids scoped tokens to manage producer names, because registering a name fences the producers that use it in
+    /// all topics, even outside the token's scope.
     fn authorize_names(&self) -> Result<(), Error> {
         self.authorize_producer()?;
         match self.identity().scope {
@@ -103,7 +104,7 @@ impl Gateway {
         }
     }
 
-    /// Checks the right to get a producer id, and counts one.
+    /// Checks the permission to get a producer id, and counts the id against the caller's quota.
     fn admit_producer(&self) -> Result<(), Error> {
         self.authorize_producer()?;
         if self.is_trusted() {
@@ -113,7 +114,7 @@ impl Gateway {
         counted.map_err(|retry_after| AccessError::QuotaExceeded { quota: QuotaKind::NewProducers, retry_after }.into())
     }
 
-    /// The [`stored_name`] of one of the caller's producers.
+    /// Qualifies a producer name with the caller, because each user has its own namespace. See [`stored_name`].
     pub(super) fn producer_name<'n>(&self, name: &'n str) -> Cow<'n, str> {
         if self.is_trusted() { name.into() } else { stored_name(self.caller(), name) }
     }

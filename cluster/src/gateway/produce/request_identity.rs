@@ -1,4 +1,4 @@
-//! How a retry of a request is recognised.
+//! Identifies a produce request by an idempotency key or a sequence number, so that a retry creates no duplicates.
 
 use tidegate_model::error::Error;
 use tidegate_types::{PartitionIndex, ProducerSequence};
@@ -9,12 +9,13 @@ use crate::idempotence::{ContentHash, KeyScope, partition_of_producer, producer_
 /// How a retry of a request is recognised.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum RequestIdentity {
-    /// It is not: a retry is written again.
+    /// Retries are not recognised, so a retry writes the records again.
     #[default]
     None,
-    /// By a key that the client chose for this request.
+    /// A retry is recognised by the idempotency key that the client chose for this request.
     Key(String),
-    /// By the producer, and the number of records that it has sent to the partition before.
+    /// A retry is recognised by its producer and sequence number, the count of records previously sent to the
+    /// partition.
     Sequence {
         /// The producer's name.
         producer: String,
@@ -26,19 +27,19 @@ pub enum RequestIdentity {
 }
 
 impl RequestIdentity {
-    /// Whether a retry is written again.
+    /// Whether the request is not deduplicated, so that a retry would write its records again.
     pub fn is_none(&self) -> bool {
         *self == Self::None
     }
 
-    /// Whether the client chose a key for the request.
+    /// Whether the request has an idempotency key.
     pub fn is_key(&self) -> bool {
         matches!(self, Self::Key(_))
     }
 }
 
-/// The stamp of the records of a request. That of a request with a key depends on its content, which is added while the
-/// request is read.
+/// Builds the producer id, epoch and sequence for a request's records. With an idempotency key, the sequence is a hash
+/// of the content, which is computed while the request is read.
 #[derive(Debug)]
 pub(super) struct RequestProducer {
     producer: ProducerSequence,
@@ -46,7 +47,8 @@ pub(super) struct RequestProducer {
 }
 
 impl RequestProducer {
-    /// The stamp of the piece `piece` of a request, without content; `None` for a request without an identity.
+    /// Creates the deduplication state for a request; `None` if it is not deduplicated. `piece` distinguishes the
+    /// appends of a request that is written in several.
     pub(super) fn new(
         gateway: &Gateway,
         scope: KeyScope,
@@ -71,21 +73,21 @@ impl RequestProducer {
         partition_of_producer(self.producer, partition_count)
     }
 
-    /// Adds a field of the content that a retry must repeat.
+    /// Adds a field to the hash of the request's content, which must match in a retry with the same idempotency key.
     pub(super) fn add_content(&mut self, field: &[u8]) {
         if let Some(content) = &mut self.content {
             content.field(field);
         }
     }
 
-    /// The content so far and `field`, as the sequence of a stamp.
+    /// Returns the hash of the content so far plus `field`, for use as a batch's sequence.
     pub(super) fn content_with(&self, field: &[u8]) -> i32 {
         let mut content = self.content.clone();
         content.iter_mut().for_each(|content| content.field(field));
         content.map_or(self.producer.sequence, ContentHash::finish)
     }
 
-    /// The stamp with the content so far.
+    /// Returns the producer id, epoch and sequence for the content added so far.
     pub(super) fn finish(&self) -> ProducerSequence {
         match &self.content {
             Some(content) => ProducerSequence { sequence: content.clone().finish(), ..self.producer },

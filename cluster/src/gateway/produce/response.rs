@@ -1,4 +1,4 @@
-//! Where the records of a request are, and which timestamps they have.
+//! The result of a produce request: the partition, offset and timestamp of each record.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,23 +14,22 @@ use crate::gateway::cpu::Work;
 use crate::stored::append::{AppendReceipt, DuplicateStatus};
 use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
-/// Where the records of a request are.
+/// The partitions and offsets to which a request's records were written.
 #[derive(Debug, Clone, Default)]
 pub struct ProduceResponse {
     /// The partitions that have records of the request, each once.
     pub partitions: Vec<PartitionResult>,
-    /// For each record of the request, its partition. Empty for stored batches.
+    /// The partition of each record in the request. Empty if the client sent encoded batches.
     pub records: Vec<RecordPlacement>,
-    /// The sequence that the producer's next request has to have, if it numbers its records.
+    /// The sequence number that the producer must use next, if it uses sequence numbers.
     pub next_sequence: Option<i32>,
 }
 
-/// Where the records of a request for one partition are.
+/// The result of a produce request in one partition.
 #[derive(Debug, Clone)]
 pub struct PartitionResult {
-    /// The partition.
     pub partition: PartitionIndex,
-    /// Its acknowledgement; `None` with [`Acks::None`](crate::Acks::None).
+    /// The result of the append, with its offsets; `None` with [`Acks::None`](crate::Acks::None).
     pub receipt: Option<AppendReceipt>,
     /// If an earlier request wrote the records: their timestamps in milliseconds, by offset. Records that no longer
     /// exist are missing.
@@ -42,15 +41,17 @@ pub struct PartitionResult {
 pub struct RecordPlacement {
     /// The partition's index in the list of the request's partitions.
     pub part: usize,
-    /// The record's timestamp in milliseconds, unless the topic replaces it.
+    /// The record's timestamp in milliseconds. It does not apply in a `LogAppendTime` topic, where the leader assigns
+    /// the timestamp.
     pub timestamp: i64,
 }
 
-/// The records have been acknowledged, so there is nothing to wait for.
+/// The limits for reading back a retried request's timestamps. The read never waits, because the records are already
+/// acknowledged.
 const LIMITS: FetchLimits =
     FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
 
-/// The timestamps of records that an earlier request wrote. Those of its retry may differ.
+/// A retry must report the timestamps that the first attempt stored, which may differ from its own.
 impl Gateway {
     /// Adds the timestamps of records that an earlier request wrote. Records that no longer exist, or cannot be read
     /// now, get none.
@@ -63,7 +64,10 @@ impl Gateway {
             match Box::pin(read_timestamps(self, topic, *partition, receipt)).await {
                 Ok(found) => *timestamps = found,
                 Err(error) => {
-                    tracing::warn!(topic = %topic.name, %partition, code = %error.code(), "the timestamps of a repeated request were not read");
+                    tracing::warn!(
+                        topic = %topic.name, %partition, code = %error.code(),
+                        "could not read the original timestamps for a retry"
+                    );
                 }
             }
         }

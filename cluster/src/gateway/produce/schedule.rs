@@ -1,7 +1,7 @@
-//! The delay, expiry and priority of a new record, which become its headers.
+//! Converts a new record's delay, expiry and priority into record headers.
 //!
-//! A protocol hashes the request, not these headers. So a retry with the same `Idempotency-Key` is recognised, although
-//! its delay ends later.
+//! The content hash covers the request rather than these headers. A retry with the same `Idempotency-Key` is therefore
+//! recognised even though its computed due time is later.
 
 use tidegate_types::Offset;
 use tidegate_types::record::Header;
@@ -12,26 +12,27 @@ use super::Produce;
 use super::error::ProduceError;
 use super::topic_rules::{NewRecord, RecordError, RecordField, RecordRule};
 
-/// What a record tells the queues that read it.
+/// A record's delay, expiry and priority, which apply in the queues that read it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timing {
-    /// The time from now until it is due.
+    /// How long from now queues wait before they deliver the record.
     pub delay_ms: Option<i64>,
-    /// When it is due, in ms since 1970-01-01 UTC.
+    /// The earliest time at which queues deliver the record, in ms since 1970-01-01 UTC.
     pub deliver_at: Option<i64>,
-    /// The time from its due time until it expires.
+    /// How long after becoming deliverable the record expires.
     pub ttl_ms: Option<i64>,
-    /// From 0 to 9.
+    /// The record's delivery priority in queues, from 0 to 9.
     pub priority: Option<i64>,
 }
 
 impl Timing {
-    /// The names and values of its headers. If the time is in doubt, the expiry is the later one.
+    /// Converts the delay, expiry and priority to record headers. If the current time is known only as a range, the
+    /// expiry is computed from its upper bound.
     fn headers(self, time: TimeBounds, hold_ms: i64) -> Result<Vec<(&'static str, String)>, RecordError> {
         let broken = |rule, detail: String| Err(RecordError::new(RecordField::Record, rule, detail));
         let largest = Offset::MAX.to_i64();
         if self.delay_ms.is_some() && self.deliver_at.is_some() {
-            return broken(RecordRule::AtMostOneOf, "a record has at most one of delay_ms and deliver_at".to_owned());
+            return broken(RecordRule::AtMostOneOf, "a record can have only one of delay_ms and deliver_at".to_owned());
         }
         for (name, value, least, most) in [
             ("delay_ms", self.delay_ms, 0, largest),
@@ -71,7 +72,7 @@ impl Produce<'_> {
 
     fn push_with_headers(&mut self, record: &NewRecord<'_>, timing: Timing) -> Result<(), ProduceError> {
         let added = timing.headers(self.gateway.clock().bounds(), self.topic.config.queue_hold_ms);
-        // The record is counted all the same, because the request may be the retry of a written one.
+        // An invalid record is still counted, because the request may be a retry of a successful one.
         let added = added.map_err(|error| self.note(error)).unwrap_or_default();
 
         let added = added.iter().map(|(name, value)| Header { name, value: Some(value.as_bytes()) });

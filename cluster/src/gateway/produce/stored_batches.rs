@@ -1,4 +1,5 @@
-//! Producing stored batches: a producer's own, and copies that keep their offsets, as for a restore.
+//! Produces batches that are already in the storage format: batches that a producer encoded itself, and copies that
+//! keep their offsets, as in a restore.
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
@@ -14,14 +15,14 @@ use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule};
 use crate::idempotence::{check_assigned, producer_of_key};
 
 impl Produce<'_> {
-    /// Adds stored batches, back to back, for the partition that the options name. They get new offsets and are written
-    /// as they are, except that they lose their producer ids without `keeps_producers`. `check_value` says what is
-    /// wrong with a value that is marked as JSON.
+    /// Adds concatenated, already encoded record batches for the partition named in the options. They get new offsets
+    /// and are otherwise unchanged, except that producer ids are removed unless `keeps_producers` is set. `check_value`
+    /// validates values that are marked as JSON.
     ///
     /// # Errors
     /// [`ProduceError::TooMany`], [`ProduceError::Batch`], [`ProduceError::StoredRecords`],
-    /// [`ProduceError::DecompressedTooLarge`] or [`ProduceError::TwoIdentities`]. If a batch only breaks rules of the
-    /// topic, [`Produce::submit`] returns the error.
+    /// [`ProduceError::DecompressedTooLarge`] or [`ProduceError::TwoIdentities`]. If a batch only violates the topic's
+    /// config, [`Produce::submit`] returns the error.
     pub fn push_batches(
         &mut self,
         batches: &Bytes,
@@ -90,8 +91,9 @@ impl Produce<'_> {
         validated.map_err(|error| refused(batch, error, errors))
     }
 
-    /// The stamp of the batch at `index` in a request with an `Idempotency-Key`. It depends on the content of all
-    /// batches.
+    /// Derives the producer id, epoch and sequence that deduplicate the batch at `index` in a request with an
+    /// `Idempotency-Key`; `None` without a key. The sequence is a hash of all the request's batches, so reusing the key
+    /// with different content is detected.
     fn producer_of_key(
         &self,
         index: usize,
@@ -108,13 +110,13 @@ impl Produce<'_> {
         }
     }
 
-    /// Refuses batches with a producer id that was not assigned by `POST /v1/producers`, and several batches with a
-    /// producer id: if the second one were refused, the first one would be written.
+    /// Rejects a producer id that was not assigned by `POST /v1/producers`. Also rejects a request with several batches
+    /// that uses a producer id, because the first batch could be written even though the second is rejected.
     pub(super) fn check_batch_producers(&self) -> Result<(), Error> {
         match self.batches.sequences.iter().find(|(producer, _)| !producer.is_idempotency_key()) {
             None => Ok(()),
             Some(_) if self.batches.count > 1 => {
-                Err(BatchError::Rule("a request with a producer id has one batch").into())
+                Err(BatchError::Rule("a request with a producer id must have exactly one batch").into())
             }
             Some((producer, _)) => check_assigned(&self.gateway.metadata().image, *producer),
         }
@@ -148,7 +150,7 @@ impl Produce<'_> {
                 checked.map_err(|error| errors.keep(&stored, record, error))
             });
             copies.push(copy.map_err(|error| refused(copies.len(), error, errors))?);
-            // One batch may unpack to more, because the log that it comes from accepted it.
+            // A single batch may exceed the limit when decompressed, because its source log accepted it.
             if reader.decompressed > limits.body_bytes && copies.len() > 1 {
                 return Err(ProduceError::DecompressedTooLarge { limit: limits.body_bytes });
             }
@@ -165,7 +167,7 @@ struct BatchReader<'l> {
     limits: &'l Limits,
     /// The number of batches so far.
     count: usize,
-    /// Bytes of keys, values and headers so far.
+    /// The decompressed size of the keys, values and headers read so far.
     decompressed: usize,
 }
 
@@ -191,7 +193,7 @@ impl<'l> BatchReader<'l> {
 }
 
 impl RecordErrors {
-    /// Keeps the error of a stored record, and returns its rule.
+    /// Saves a stored record's validation error, and returns the violated rule.
     pub(super) fn keep(&mut self, stored: &StoredBatch, record: &Record<'_>, error: RecordError) -> &'static str {
         let rule = error.rule.name();
         let index = usize::try_from(record.offset.since(stored.header.first_offset())).unwrap_or(usize::MAX);
@@ -208,7 +210,7 @@ fn not_json(reason: &'static str) -> RecordError {
     RecordError::new(RecordField::Record, RecordRule::NotJson, reason)
 }
 
-/// The error of a batch. `errors` are those of its records that break rules; others are refused for their format.
+/// Builds the error for a rejected batch. `errors` lists its invalid records; if there are none, its format is invalid.
 pub(super) fn refused(batch: usize, error: BatchError, errors: RecordErrors) -> ProduceError {
     let BatchError::Refused(refused) = error else { return ProduceError::Batch { batch, error } };
     let mut known = errors.listed.into_iter().peekable();
@@ -221,7 +223,8 @@ pub(super) fn refused(batch: usize, error: BatchError, errors: RecordErrors) -> 
     ProduceError::StoredRecords { batch, errors }
 }
 
-/// Whether the batch may have been valid under an earlier configuration of the topic.
+/// Whether a rejected batch may have been valid under an earlier topic config. If so, the request may be a retry of a
+/// successful write.
 fn depends_on_topic(error: &ProduceError) -> bool {
     match error {
         ProduceError::Batch { error: BatchError::TooLarge { .. }, .. } => true,

@@ -1,4 +1,4 @@
-//! The rules that a topic and the node have for records. No other file checks them.
+//! Validates records against the topic's config and the node's limits. No other file checks these rules.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,17 +10,17 @@ use tidegate_types::record::{Header, Record};
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{Encoding, Limits, Offset, PartitionIndex, Timestamp, TopicConfig};
 
-/// Errors that are kept for one request; further ones are only counted.
+/// The maximum number of record errors listed for one request. Further errors are only counted.
 const ERRORS_MAX: usize = 1_000;
 
-/// A record as a request has it: borrowed, and not validated yet.
+/// A record from a request, borrowed and not yet validated.
 #[derive(Debug, Clone, Copy)]
 pub struct NewRecord<'r> {
     /// The partition, if the client chose one.
     pub partition: Option<PartitionIndex>,
-    /// The key. An empty key is a key.
+    /// The key. An empty key is distinct from no key.
     pub key: Option<&'r [u8]>,
-    /// The form in which readers get the value back.
+    /// The value's encoding, such as JSON or text, which determines how it is returned to readers.
     pub encoding: Encoding,
     /// The value; `None` for a tombstone.
     pub value: Option<&'r [u8]>,
@@ -50,50 +50,47 @@ impl NewRecord<'_> {
 pub enum RecordField {
     /// The record as a whole.
     Record,
-    /// The key.
     Key,
     /// All headers together.
     Headers,
     /// The header at this index.
     Header(usize),
-    /// The timestamp.
     Timestamp,
-    /// The partition.
     Partition,
 }
 
-/// A rule for records.
+/// The validation rule that a rejected record violates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordRule {
-    /// Compacted topics need keys.
+    /// The record has no key, but the topic is compacted.
     KeyRequired,
-    /// The topic accepts timestamps within a range around the current time.
+    /// The timestamp is further from the current time than the topic allows.
     TimestampOutOfRange,
     /// No topic accepts the timestamp: it is negative, or larger than a number in JSON can be.
     TimestampInvalid,
-    /// The part of a value that is to be the timestamp is not a time.
+    /// The request takes the timestamp from a field of the JSON value, and that field is not a valid time.
     InvalidTimestamp,
-    /// The part of a value that is to be the key is an object or an array.
+    /// The request takes the key from a field of the JSON value, and that field is an object or an array.
     InvalidKey,
-    /// [`Limits::key_bytes`].
+    /// The key is longer than [`Limits::key_bytes`].
     KeyTooLong,
-    /// [`Limits::headers_per_record`].
+    /// The record has more headers than [`Limits::headers_per_record`].
     TooManyHeaders,
-    /// [`Limits::header_bytes_per_record`].
+    /// The headers together exceed [`Limits::header_bytes_per_record`].
     HeadersTooLong,
     /// The record and the request name different partitions.
     PartitionDiffers,
-    /// Fields exclude each other, and one of them is needed.
+    /// The record must set exactly one of several alternative fields, but sets none or several.
     ExactlyOneOf,
-    /// Fields exclude each other.
+    /// The record sets several fields that are mutually exclusive.
     AtMostOneOf,
-    /// The value is marked as JSON and is none.
+    /// The value is marked as JSON but is not valid JSON.
     NotJson,
-    /// A stored record has attributes or a timestamp that no record has.
+    /// A record in a client-encoded batch has invalid attributes or an invalid timestamp.
     InvalidRecord,
     /// A delay, an expiry or a priority is outside its range.
     OutOfRange,
-    /// The delay is longer than `queue.hold.ms`.
+    /// The delivery delay is longer than the topic's `queue.hold.ms` allows.
     DelayTooLong,
 }
 
@@ -118,37 +115,36 @@ impl RecordRule {
         }
     }
 
-    /// Whether a record that breaks the rule now may have been valid earlier: the topic's configuration or the time has
-    /// changed.
+    /// Whether this rule depends on the topic's config or the current time. If so, a request that violates it now may
+    /// be a retry of a write that was accepted earlier.
     pub(super) const fn depends_on_topic(self) -> bool {
         matches!(self, Self::KeyRequired | Self::TimestampOutOfRange | Self::DelayTooLong)
     }
 }
 
-/// A record that breaks a rule.
+/// The validation error of one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordError {
-    /// Its index in the request, or in its stored batch.
+    /// The record's index in the request, or in its client-encoded batch.
     pub index: usize,
     /// The part that breaks the rule.
     pub field: RecordField,
-    /// The rule.
     pub rule: RecordRule,
-    /// The rule as a sentence, with its bounds.
+    /// The message for the client, which states the violated rule and its limits.
     pub detail: Cow<'static, str>,
 }
 
 impl RecordError {
-    /// The error of the record that is read now: [`Produce`](crate::gateway::Produce) sets its index.
+    /// Creates an error for the current record. [`Produce`](crate::gateway::Produce) fills in the index.
     pub fn new(field: RecordField, rule: RecordRule, detail: impl Into<Cow<'static, str>>) -> Self {
         Self { index: 0, field, rule, detail: detail.into() }
     }
 }
 
-/// The records of one request, or of one stored batch, that break rules.
+/// The validation errors of the records in one request or one client-encoded batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordErrors {
-    /// The first 1,000, in order.
+    /// The first 1,000 errors, in record order.
     pub listed: Vec<RecordError>,
     /// The number of records that break a rule.
     pub count: usize,
@@ -165,25 +161,25 @@ impl RecordErrors {
 
 impl fmt::Display for RecordErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let first = self.listed.first().map_or("a record breaks a rule", |error| error.detail.as_ref());
+        let first = self.listed.first().map_or("a record is invalid", |error| error.detail.as_ref());
         if self.count > 1 {
-            write!(f, "{} records break rules; the first: {first}", self.count)
+            write!(f, "{} records are invalid; the first error: {first}", self.count)
         } else {
             f.write_str(first)
         }
     }
 }
 
-/// The rules of one topic at one moment.
+/// The checks that records must pass, derived from a topic's current config and the current time.
 #[derive(Debug)]
 pub(super) struct TopicRules<'l> {
     pub(super) limits: &'l Limits,
     now: Timestamp,
-    /// In milliseconds.
+    /// The accepted timestamps, in milliseconds.
     timestamps: RangeInclusive<i64>,
     replaces_timestamps: bool,
     requires_keys: bool,
-    /// `max.message.bytes`.
+    /// The topic's maximum batch size, `max.message.bytes`.
     pub(super) batch_bytes_max: usize,
 }
 
@@ -203,7 +199,7 @@ impl<'l> TopicRules<'l> {
         }
     }
 
-    /// The size of the smallest batch that can hold the record, if that is more than the topic accepts.
+    /// If the record alone would exceed `max.message.bytes`, returns the size of the smallest batch that could hold it.
     pub(super) fn excess_bytes(&self, record: &NewRecord<'_>) -> Option<usize> {
         Some(BATCH_HEADER_BYTES + record.content_bytes()).filter(|bytes| *bytes > self.batch_bytes_max)
     }
@@ -215,7 +211,8 @@ impl<'l> TopicRules<'l> {
         if !self.timestamps.contains(&timestamp) {
             let earliest = self.timestamps.start();
             let latest = self.timestamps.end();
-            let detail = format!("the topic accepts timestamps from {earliest} to {latest} ms now");
+            let detail =
+                format!("timestamp out of range: the topic accepts timestamps from {earliest} to {latest} ms now");
             let is_possible = (0..=Offset::MAX.to_i64()).contains(&timestamp);
             let rule = if is_possible { RecordRule::TimestampOutOfRange } else { RecordRule::TimestampInvalid };
             return Err(RecordError::new(RecordField::Timestamp, rule, detail));
@@ -231,22 +228,27 @@ impl<'l> TopicRules<'l> {
     /// headers.
     #[inline]
     pub(super) fn check_from_kafka(&self, record: &Record<'_>) -> Result<(), RecordError> {
-        // Nothing checks the value against such a mark, and a restore would refuse a wrong one.
+        // Reject an encoding mark, because this path does not check the value against it and a restore would reject a
+        // mismatch.
         if record.encoding != Encoding::Unknown {
-            return Err(RecordError::new(RecordField::Record, RecordRule::InvalidRecord, "its attributes are not 0"));
+            return Err(RecordError::new(
+                RecordField::Record,
+                RecordRule::InvalidRecord,
+                "record attributes must be 0",
+            ));
         }
         let timestamp = Some(record.timestamp.millis()).filter(|millis| *millis != -1);
         self.check(record.key.is_some(), timestamp).map(drop)
     }
 
-    /// Checks a record of a stored batch.
+    /// Validates a record in a batch that the client encoded itself.
     pub(super) fn check_stored(&self, record: &Record<'_>) -> Result<(), RecordError> {
         self.check(record.key.is_some(), Some(record.timestamp.millis()))?;
         check_limits(record, self.limits)
     }
 }
 
-/// Checks the node's limits for a stored record.
+/// Checks an already encoded record against the node's limits on keys and headers.
 fn check_limits(record: &Record<'_>, limits: &Limits) -> Result<(), RecordError> {
     let key_bytes = record.key.map_or(0, <[u8]>::len);
     let headers = record.headers.len();
@@ -290,8 +292,8 @@ mod tests {
         rules.check(has_key, timestamp).map(Timestamp::millis).map_err(|error| error.rule)
     }
 
-    /// Timestamps lie in the topic's range and fit a number in JSON. A topic that stamps records itself accepts any
-    /// such timestamp and replaces it.
+    /// Timestamps must be in the topic's range and fit a JSON number. A topic that uses log append time accepts any
+    /// timestamp that fits, and replaces it.
     #[test]
     fn timestamps_are_bounded() {
         let outside = Err(RecordRule::TimestampOutOfRange);

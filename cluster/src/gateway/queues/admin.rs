@@ -23,27 +23,26 @@ use crate::expression::Expression;
 use crate::gateway::topics::violation;
 use crate::gateway::{Gateway, NewTopic, Work};
 
-/// The attempts of a change that other changes overtake.
+/// The maximum number of attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 10;
-/// How long a replaced key still signs.
+/// How long a queue's pushes (webhooks) are still signed with the previous signing key after a rotation.
 const OLD_KEY_TIME: Duration = Duration::from_secs(24 * 3_600);
-/// Dead letters are kept for 30 days.
+/// The `retention.ms` of an automatically created dead-letter topic: 30 days.
 const DEAD_LETTER_RETENTION_MS: &str = "2592000000";
 
-/// A queue after a request that may have changed it.
+/// The result of a request that creates or changes a queue.
 #[derive(Debug, Clone)]
 pub struct ChangedQueue {
-    /// The queue.
     pub queue: Arc<QueueDefinition>,
-    /// Whether the request has created it.
+    /// Whether the request created the queue.
     pub is_new: bool,
-    /// The key that the request has made. It is shown only once.
+    /// The key that signs the queue's pushes (webhooks), if this request generated one. It is shown only once.
     pub new_key: Option<SigningKey>,
 }
 
 impl Gateway {
-    /// Creates a queue and its dead-letter topic, unless it exists as requested. Only the given fields are compared.
-    /// Its start in each partition is stored with it.
+    /// Creates a queue and its dead-letter topic. If the queue already exists with the requested settings, returns the
+    /// existing queue; if its settings differ, fails. The queue's start offsets are stored with its definition.
     ///
     /// # Errors
     /// [`Error::QueueDiffers`], [`Error::Invalid`], [`Error::TopicNotFound`], [`QueueError::NameOfGroup`], the errors
@@ -55,7 +54,7 @@ impl Gateway {
             if let Ok(queue) = self.queue(name) {
                 let differences = differences(&change.applied_to(&queue.settings)?, &queue.settings);
                 if !differences.is_empty() {
-                    // The differences name the queue's topics.
+                    // Check permissions first, because the reported differences reveal the queue's topics.
                     self.queue_to_work(name)?;
                     return Err(Error::QueueDiffers { queue: name.clone(), differences });
                 }
@@ -71,7 +70,8 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Lets a user's program continue with its new credential, if the request names the queue's destination.
+    /// Switches a queue to the caller's new credential, if the queue runs as the same user and the request names the
+    /// same push endpoint and dead-letter topic.
     async fn renew_credential(&self, queue: &QueueDefinition, change: &QueueChange) -> Option<ChangedQueue> {
         let settings = &queue.settings;
         let requested = change.of_new(&queue.name).ok()?;
@@ -91,7 +91,8 @@ impl Gateway {
         self.put_queue(renewed, Some(settings), &change).await.ok().flatten()
     }
 
-    /// Whether the caller's token is newer than the queue's, and no weaker. A rotation revokes the old one afterwards.
+    /// Whether the caller's token is a successor of the queue's token: newer, with the same scope and parent, and not
+    /// expiring sooner. This lets a queue switch tokens before a rotation revokes the old one.
     fn has_next_token(&self, queue: &QueueDefinition) -> bool {
         let accounts = self.accounts();
         let old = queue.runs_as.as_ref().and_then(|it| accounts.token(it.credential.token?));
@@ -102,7 +103,9 @@ impl Gateway {
         })
     }
 
-    /// A queue outlasts a token and delays retention, so `read` in a scope is not enough.
+    /// Checks the extra permission to create a queue: `alter_configs` on its name is required if the queue pushes
+    /// records or the caller has a scoped token. `read` is not enough for a scoped token, because the queue outlives
+    /// the token and delays retention.
     fn authorize_creation(&self, name: &GroupId, settings: &QueueSettings) -> Result<(), Error> {
         if settings.push.is_some() || self.has_scope() {
             self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
@@ -110,7 +113,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// `None` if another request was faster.
+    /// Creates a queue. Returns `None` if a concurrent request created it first.
     async fn create_queue(&self, name: &GroupId, change: &QueueChange) -> Result<Option<ChangedQueue>, Error> {
         let settings = change.of_new(name)?;
         self.authorize_creation(name, &settings)?;
@@ -140,17 +143,17 @@ impl Gateway {
         self.put_queue(queue, None, change).await
     }
 
-    /// Changes a queue. `push` is replaced as a whole. The open records of a topic that is taken out are skipped.
+    /// Changes a queue. `push` is replaced as a whole. If a topic is removed, its unfinished records are skipped.
     ///
     /// # Errors
-    /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order` or `filter`; else as
+    /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order` or `filter`; otherwise as
     /// [`Gateway::ensure_queue`].
     pub async fn alter_queue(&self, name: &GroupId, change: &QueueChange) -> Result<ChangedQueue, Error> {
         self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
         self.change_queue(name, |_| change.clone()).await
     }
 
-    /// As [`Gateway::alter_queue`], without its right. `change_of` gets the present settings.
+    /// As [`Gateway::alter_queue`], but without its permission check. `change_of` receives the current settings.
     pub(super) async fn change_queue(
         &self,
         name: &GroupId,
@@ -167,7 +170,7 @@ impl Gateway {
                 return Err(violation(
                     &pointer,
                     "fixed",
-                    "it is fixed when the queue is created; create another queue",
+                    "this setting cannot be changed after the queue is created; create a new queue instead",
                 ));
             }
 
@@ -179,7 +182,7 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Gives a queue that pushes a new signing key. The last one signs for another 24 hours.
+    /// Generates a new signing key for a push queue. The previous key also signs pushes for another 24 hours.
     ///
     /// # Errors
     /// [`QueueError::NotFound`]; [`Error::Invalid`] if the queue does not push.
@@ -187,7 +190,7 @@ impl Gateway {
         for _ in 0..ATTEMPTS_MAX {
             let known = self.queue_for(Operation::AlterConfigs, name)?;
             let Some(last) = known.signing_keys.first() else {
-                return Err(violation("", "no-push", "the queue does not push, so it signs nothing"));
+                return Err(violation("", "no-push", "the queue has no push endpoint, so it has no signing key"));
             };
 
             let new = new_key()?;
@@ -201,17 +204,18 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Deletes a queue and its state. Its topics stay, also that of its dead letters.
+    /// Deletes a queue and its state. Its topics, including the dead-letter topic, are kept.
     ///
     /// # Errors
-    /// [`QueueError::NotFound`], or the error of the quorum.
+    /// [`QueueError::NotFound`], or a quorum error.
     pub async fn delete_queue(&self, name: &GroupId) -> Result<(), Error> {
         let queue = self.queue_for(Operation::Delete, name)?;
         let is_deleted = self.propose_queue(Command::DeleteQueue { id: queue.id }).await?;
         if is_deleted { Ok(()) } else { Err(QueueError::NotFound(name.clone()).into()) }
     }
 
-    /// Completes a definition whose settings have been `before`, and stores it. `None` if the queue has changed.
+    /// Stores a new or changed queue in the metadata, after filling in its user, start offsets and signing key.
+    /// `before` has the previous settings, if any. Returns `None` if the queue was changed concurrently.
     async fn put_queue(
         &self,
         mut queue: QueueDefinition,
@@ -239,7 +243,8 @@ impl Gateway {
 
         let image = self.metadata().image;
         if dead_letters_return(&image, &queue) {
-            let detail = "other queues would pass the dead letters back to a topic of this one, for ever";
+            let detail =
+                "dead letters would loop back to this queue through other queues; choose another dead-letter topic";
             return Err(violation("/dead_letter_topic", "cycle", detail));
         }
 
@@ -268,22 +273,24 @@ impl Gateway {
         Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
     }
 
-    /// The pushes of a stolen sign-in would outlast its revocation. An administrator's could make itself a key anyway,
-    /// and a user of an identity provider has no other credential.
+    /// Forbids setting up pushes with a sign-in token, because pushes set up with a stolen token would survive its
+    /// revocation. Administrators are exempt because they could create a key anyway, and so are users of an identity
+    /// provider, who have no other credential.
     fn refuse_sign_in(&self) -> Result<(), Error> {
         let accounts = self.accounts();
         let sign_in = self.identity().token.and_then(|id| accounts.token(id)).filter(|token| token.is_sign_in());
         if sign_in.is_some_and(|it| it.parent.is_some() || it.password.is_some())
             && !self.may(Operation::Alter, Resource::CLUSTER)
         {
-            let detail =
-                "pushes end with their credential, so set them up with a key or a password instead of a sign-in";
+            let detail = "pushes stop when their credential expires, so set them up with an API key or a password instead of a \
+                 sign-in token";
             return Err(AccessError::forbidden(detail).into());
         }
         Ok(())
     }
 
-    /// Without accounts a queue runs as the node.
+    /// Determines the user whose permissions a queue uses for pushes and dead letters: `named`, or else the caller.
+    /// `None` if authentication is off, in which case the queue acts as the node.
     fn runs_as(&self, named: Option<&Principal>) -> Result<Option<RunsAs>, Error> {
         let Some(caller) = self.owner() else { return Ok(None) };
         let host = self.host().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
@@ -348,7 +355,8 @@ impl Gateway {
         }
     }
 
-    /// Returns false if the queue has changed. This node then knows of that change.
+    /// Proposes a queue change to the metadata quorum. Returns false if the queue was changed concurrently; this node's
+    /// metadata then includes the other change.
     async fn propose_queue(&self, command: Command) -> Result<bool, Error> {
         match self.broker.propose(command).await? {
             Ok(version) => self.broker.spread(version).await,
@@ -360,8 +368,8 @@ impl Gateway {
     }
 }
 
-/// The credential with which a queue acts for a caller. A sign-in, or a token of an identity provider, ends within
-/// hours as a matter of course. So the queue gets the key or the password behind it, or else only its user.
+/// The credential that a queue uses on the caller's behalf. Sign-in tokens and identity provider tokens expire within
+/// hours, so the queue uses the key or password behind the token or, failing that, only its user.
 fn lasting(caller: &Identity, accounts: &Accounts) -> Identity {
     match caller.token.map(|id| accounts.token(id)) {
         Some(Some(token)) if token.is_sign_in() => match token.parent.and_then(|id| accounts.token(id)) {
@@ -373,7 +381,7 @@ fn lasting(caller: &Identity, accounts: &Accounts) -> Identity {
     }
 }
 
-/// Whether a dead letter of a queue can come back to it as a dead letter of others.
+/// Whether dead letters could loop back to this queue through the dead-letter topics of other queues.
 fn dead_letters_return(image: &MetadataImage, queue: &QueueDefinition) -> bool {
     let mut reached = BTreeSet::new();
     let mut next = Vec::from_iter(&queue.settings.dead_letter_topic);
@@ -388,7 +396,7 @@ fn dead_letters_return(image: &MetadataImage, queue: &QueueDefinition) -> bool {
 
 fn new_key() -> Result<SigningKey, Error> {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("there are no random bytes: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("cannot get random bytes: {error}")))?;
     Ok(SigningKey { bytes, ends_at: None })
 }
 
@@ -398,7 +406,7 @@ fn refusal(rejection: &CommandRejection) -> Error {
         CommandRejection::CompactedDeadLetters => {
             violation("/dead_letter_topic", "compacted-topic", rejection.to_string())
         }
-        CommandRejection::QueueChanged => Error::Overloaded { what: "changes of the queue" },
+        CommandRejection::QueueChanged => Error::Overloaded { what: "concurrent changes to the queue" },
         _ => Error::ClusterChangeRefused(rejection.to_string()),
     }
 }

@@ -1,4 +1,4 @@
-//! The tasks that the node of a queue's coordinator runs for it.
+//! Runs each queue's background tasks on the node that coordinates the queue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,28 +20,30 @@ use crate::coordinator::Recipient;
 use crate::gateway::Gateway;
 use crate::{PushStatus, StallCause};
 
-/// How long a task waits in one call for work.
+/// How long a queue's background task long-polls the coordinator for work.
 pub(super) const WORK_WAIT: Duration = Duration::from_secs(10);
-/// The pause after an error.
+/// How long a queue's background task waits after an error before it retries.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_millis(500);
-/// An unused chunk stays in memory for one or two of these.
+/// The interval between evictions from the cache of records that queues have read. An unused entry is evicted after one
+/// or two intervals.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Tells the coordinator of a queue when the error of a task changes.
+/// Reports to a queue's coordinator when a background task starts failing, fails differently, or recovers.
 #[derive(Debug)]
 pub struct StallReport {
     cause: StallCause,
-    /// What was reported, and when; `None` before the first report.
+    /// The last reported error, if any, and the time of that report; `None` before the first report.
     reported: Option<(Option<String>, tokio::time::Instant)>,
 }
 
 impl StallReport {
-    /// The report of the task that has this part of the work.
+    /// Creates a reporter for the task whose errors have this `cause`.
     pub const fn new(cause: StallCause) -> Self {
         Self { cause, reported: None }
     }
 
-    /// Reports an error, or that there is none. An error is repeated, because a coordinator forgets it when it reloads.
+    /// Reports a background task's error to the queue's coordinator, or clears it if `detail` is `None`. An unchanged
+    /// error is sent again periodically, because the coordinator forgets it when it reloads its state.
     pub async fn set(&mut self, gateway: &Gateway, queue: &QueueDefinition, detail: Option<String>) {
         let known = self.reported.as_ref().filter(|(known, _)| *known == detail);
         if known.is_some_and(|(_, at)| detail.is_none() || at.elapsed() < WORK_WAIT) {
@@ -59,8 +61,8 @@ impl StallReport {
 }
 
 impl Gateway {
-    /// Reads the topics and writes the dead letters of the queues that this node coordinates, until it stops. One task
-    /// of a node calls this, as the node itself.
+    /// Scans topics and writes dead letters for the queues that this node coordinates, until the node stops. Call this
+    /// once per node, with the node's own gateway.
     pub fn run_queues(self) -> BoxFuture<'static, ()> {
         let node = self.clone();
         let background = self.clone().for_each_own_queue(CancellationToken::new(), move |queue, stop| {
@@ -83,8 +85,9 @@ impl Gateway {
         })
     }
 
-    /// Runs a task for each queue that this node coordinates. Its token is cancelled when the queue changes, moves or
-    /// is deleted, at `end`, and when the node stops. In the last two cases, this returns when all tasks have ended.
+    /// Runs a task for each queue that this node coordinates. A task is cancelled when its queue is changed, deleted or
+    /// moved to another coordinator. When `end` fires or the node stops, all tasks are cancelled, and this returns once
+    /// they have finished.
     pub async fn for_each_own_queue(
         self,
         end: CancellationToken,
@@ -119,27 +122,28 @@ impl Gateway {
         tasks.wait().await;
     }
 
-    /// The gateway with the rights that the dead letters and pushes of a queue need. The caller must be the node.
+    /// Returns a gateway with the permissions under which a queue pushes records and writes dead letters. Must be
+    /// called on the node's own gateway.
     #[must_use]
     pub fn acting_for(&self, queue: &QueueDefinition) -> Self {
         let runs_as = queue.runs_as.as_ref().filter(|_| self.is_trusted());
         runs_as.map_or_else(|| self.clone(), |it| self.on_behalf_of(it.identity(), it.host))
     }
 
-    /// The gateway in whose limits and quotas the scans of a queue count. It outlasts the queue's credential, because
-    /// workers have their own.
+    /// Returns a gateway for the queue's user, whose limits and quotas are charged for scanning the queue's topics. It
+    /// keeps working after the queue's credential expires, because workers use their own credentials.
     pub(super) fn accounting_for(&self, queue: &QueueDefinition) -> Self {
         let Some(RunsAs { credential, groups, host, .. }) = queue.runs_as.clone() else { return self.clone() };
         self.on_behalf_of(Identity::new(Method::Token, credential.principal, groups, None), host)
     }
 
-    /// Whether the pushes and dead letters of a queue have stopped, because their credential has ended.
+    /// Whether a queue's pushes and dead-lettering have stopped because its credential expired or was revoked.
     pub fn has_credential_ended(&self, queue: &QueueDefinition) -> bool {
         let runs_as = queue.runs_as.as_ref().filter(|_| queue.settings.has_destination());
         runs_as.is_some_and(|it| self.on_behalf_of(it.identity(), it.host).check_credential().is_err())
     }
 
-    /// Tells the coordinator how the pushes of a queue fare.
+    /// Reports a queue's push status to its coordinator.
     pub fn report_pushes(&self, queue: &QueueDefinition, status: PushStatus) {
         if let Ok(at) = self.coordinator_of_queue(queue) {
             let call = Call::Queue { id: queue.id, call: Box::new(QueueCall::ReportPush(status)) };
@@ -147,8 +151,8 @@ impl Gateway {
         }
     }
 
-    /// Pauses a queue whose endpoint says that it is gone, unless the queue has got another one. The caller must be the
-    /// node.
+    /// Pauses a push queue because its endpoint has reported that it is gone. Does nothing if the queue has been given
+    /// another endpoint meanwhile. Must be called on the node's own gateway.
     ///
     /// # Errors
     /// As [`Gateway::alter_queue`].
@@ -161,7 +165,7 @@ impl Gateway {
         self.change_queue(&queue.name, pause).await.map(drop)
     }
 
-    /// Calls the coordinator of a queue, if that is on this node. After an error, it pauses.
+    /// Calls a queue's coordinator if it is on this node. Pauses briefly before returning an error.
     pub(super) async fn call_own_queue(&self, queue: &QueueDefinition, call: QueueCall) -> Result<Reply, Error> {
         let call = Call::Queue { id: queue.id, call: Box::new(call) };
         let asked = async { self.broker.queues().call_local(&self.coordinator_of_queue(queue)?, call).await }.await;

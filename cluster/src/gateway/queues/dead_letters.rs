@@ -1,11 +1,11 @@
-//! Copies the dying records of a queue to its dead-letter topic.
+//! Copies the records that a queue has given up on to its dead-letter topic.
 //!
 //! ```text
-//!   Dying is stored ─> the copy is acknowledged ─> Finished is stored, and the key goes on
+//!   stored as being dead-lettered ─> the copy is acknowledged ─> stored as finished, which unblocks its key
 //! ```
 //!
-//! After a crash before the last step, the next coordinator copies the record again. The topic recognises the copy by
-//! its idempotency key.
+//! After a crash before the last step, the next coordinator copies the record again. The topic discards the duplicate
+//! by its idempotency key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,21 +29,22 @@ use crate::StallCause;
 use crate::gateway::{Gateway, NewRecord, PendingProduce, ProduceError, ProduceOptions, RequestIdentity};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A round ends after so many bytes, which the queue of a partition takes.
+/// The maximum number of bytes copied to the dead-letter topic at a time, chosen to fit into a partition's append
+/// queue.
 const ROUND_BYTES: usize = 8 << 20;
 
-/// The results of one round.
+/// The results of copying one batch of records to the dead-letter topic.
 #[derive(Debug, Default)]
 struct Round {
     ends: Vec<(u64, End)>,
     reported: Vec<(SourceIndex, Loss)>,
-    /// The serial with which the next round begins.
+    /// The serial number of the next record to copy to the dead-letter topic.
     next: u64,
     error: Option<String>,
 }
 
 impl Gateway {
-    /// Runs until it is dropped.
+    /// Copies the records that a queue gives up on to its dead-letter topic, until the future is dropped.
     pub(super) async fn write_dead_letters(&self, queue: &QueueDefinition) {
         let mut report = StallReport::new(StallCause::DeadLetters);
         let mut round = Round::default();
@@ -87,7 +88,7 @@ impl Gateway {
 
         let runner = self.acting_for(queue);
         if !quota.allows(runner.charge(Direction::In, 0), Instant::now()) {
-            return Round { error: Some("its user has used up the quota bytes_in_per_second".to_owned()), ..round };
+            return Round { error: Some("the queue's user is over the quota bytes_in_per_second".to_owned()), ..round };
         }
 
         let mut copies = Vec::new();
@@ -105,11 +106,11 @@ impl Gateway {
                     copies.push((letter.serial, size, self.copy(queue, &topic, &letter, &record)));
                 }
                 Ok(Err(end)) => round.ends.push((letter.serial, end)),
-                // Its key would wait for ever. The report of the loss names its offset.
+                // Count a damaged record as lost, or it would block its key forever. The loss report names its offset.
                 Err(error) if error.is_damage() => round.ends.push((letter.serial, End::Lost)),
                 Err(error) => {
                     unreadable.insert(letter.address.source);
-                    round.error = Some(format!("a dying record cannot be read: {error}"));
+                    round.error = Some(format!("a record cannot be read for dead-lettering: {error}"));
                 }
             }
             if bytes >= ROUND_BYTES {
@@ -121,7 +122,7 @@ impl Gateway {
         let mut written = async |pending: Result<PendingProduce, ProduceError>| {
             let result = async { pending?.wait(WRITE_TIMEOUT).await }.await;
             result
-                .map_err(|error| round.error = Some(format!("a dead letter is not written to '{name}': {error}")))
+                .map_err(|error| round.error = Some(format!("a dead letter cannot be written to '{name}': {error}")))
                 .is_ok()
         };
         for (serial, size, pending) in copies {
@@ -138,7 +139,8 @@ impl Gateway {
         round
     }
 
-    /// The node writes the copies, so that their keys stay the same. It does so only with the rights of the queue.
+    /// Returns the dead-letter topic after checking the queue's permissions. The copies are then written as the node,
+    /// so that their idempotency keys do not depend on the queue's user.
     fn dead_letter_topic(&self, queue: &QueueDefinition, name: &TopicName) -> Result<Arc<Topic>, Error> {
         let runner = self.acting_for(queue);
         runner.authorize_reading(queue.settings.topics.iter().map(TopicName::as_str))?;
@@ -155,13 +157,19 @@ impl Gateway {
     ) -> Result<PendingProduce, ProduceError> {
         let record = record.get();
         let message = match (letter.reason, &letter.error) {
-            (DeadReason::InvalidHeader, _) => Schedule::of(record.headers)
-                .map_or_else(|invalid| invalid.to_string(), |_| "its delay is longer than queue.hold.ms".to_owned()),
-            (DeadReason::Expired, _) => "it has expired".to_owned(),
-            (DeadReason::FilterTooExpensive, _) => "the queue's filter is too expensive for it".to_owned(),
+            (DeadReason::InvalidHeader, _) => Schedule::of(record.headers).map_or_else(
+                |invalid| invalid.to_string(),
+                |_| "the record's delay is longer than queue.hold.ms".to_owned(),
+            ),
+            (DeadReason::Expired, _) => "the record has expired".to_owned(),
+            (DeadReason::FilterTooExpensive, _) => {
+                "the queue's filter is too expensive to evaluate for this record".to_owned()
+            }
             (_, Some(error)) => error.to_string(),
-            (DeadReason::Rejected, None) => "a worker has rejected it".to_owned(),
-            (DeadReason::Failures, None) => format!("no worker has acknowledged it in {} deliveries", letter.failures),
+            (DeadReason::Rejected, None) => "a worker rejected the record".to_owned(),
+            (DeadReason::Failures, None) => {
+                format!("no worker acknowledged the record in {} deliveries", letter.failures)
+            }
         };
         let added = [
             (header::TOPIC, partition.topic.to_string()),
@@ -192,7 +200,7 @@ impl Gateway {
         let Loss { offsets, numbers } = loss;
         let count = numbers.end - numbers.start;
         let message = format!(
-            "{count} unfinished records were deleted, from offset {} on and before {}",
+            "{count} unfinished records were deleted, from offset {} up to but not including {}",
             offsets.start, offsets.end
         );
         let added = [
@@ -217,7 +225,8 @@ impl Gateway {
         self.write_dead_letter(queue, topic, &format!("lost {source} {} {}", numbers.start, numbers.end), &report)
     }
 
-    /// A record at the node's limits has to fit with its further headers.
+    /// Writes a dead letter with relaxed limits, so that a record at the node's limits still fits with the added
+    /// headers.
     fn write_dead_letter(
         &self,
         queue: &QueueDefinition,
@@ -241,7 +250,8 @@ impl Gateway {
     }
 }
 
-/// Renames a header that would delay or end the copy in a queue that reads the dead letters.
+/// Renames a record's delay or expiry header for its dead-letter copy, so that a queue that reads the dead-letter topic
+/// neither delays nor expires the copy.
 fn without_effect(header: Header<'_>) -> Header<'_> {
     let is_priority = || schedule::decimal(header.value).is_some_and(|level: u8| level <= schedule::PRIORITY_MAX);
     let name = match header.name {

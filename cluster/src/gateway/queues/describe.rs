@@ -1,4 +1,4 @@
-//! The figures of queues, and their open records.
+//! Read-only queries of queues: statistics, and peeking at open (unfinished) records and dead letters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,81 +24,78 @@ use crate::gateway::topics::violation;
 use crate::limits::Permit;
 use crate::{PushStatus, ShareMember, Stall, StallCause};
 
-/// How long a list waits for the coordinators, and a description for the records that it shows.
+/// How long listing queues waits for their coordinators, and how long describing a queue waits for record reads.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The records of one look, and their bytes. The first one may exceed these.
+/// The maximum number of records and bytes that one peek returns. The first record may exceed the byte limit.
 const PEEK_RECORDS_MAX: usize = 1_000;
 const PEEK_BYTES_MAX: usize = 4 << 20;
 
-/// A queue with its figures.
+/// A queue with its statistics.
 #[derive(Debug, Clone)]
 pub struct QueueOverview {
-    /// The queue.
     pub queue: Arc<QueueDefinition>,
-    /// `None` if its coordinator has not answered.
+    /// The queue's statistics; `None` if its coordinator has not responded.
     pub stats: Option<QueueStats>,
 }
 
-/// How far a queue is.
+/// A queue's backlog and progress.
 #[derive(Debug, Clone)]
 pub struct QueueStats {
-    /// The open records.
+    /// The number of unfinished records in each state.
     pub counts: Counts,
-    /// The offsets that it has not read yet, also those that its filter will leave out.
+    /// The number of offsets that the queue has not scanned yet, including records that its filter will skip.
     pub unread: u64,
-    /// The dead letters that are neither redriven nor discarded.
+    /// The number of dead letters that have been neither queued for redelivery (redriven) nor discarded.
     pub dead: u64,
-    /// The records that have ended.
+    /// Running totals of finished records.
     pub totals: Totals,
-    /// The age of the oldest of the records that workers get next, by its timestamp or its due time.
+    /// The age of the oldest record that is next in line for delivery, measured from its timestamp or its scheduled
+    /// delivery time.
     pub oldest_ready: Option<Duration>,
-    /// The receives that wait.
+    /// The number of receive requests that are waiting for records.
     pub waiting_workers: usize,
-    /// The number of Kafka's share consumers.
+    /// The number of Kafka share consumers that read the queue.
     pub members: usize,
-    /// What has stopped.
+    /// The queue's background tasks that are failing, such as scanning or dead-lettering, with the reasons.
     pub stalls: Vec<Stall>,
 }
 
-/// A queue in detail.
+/// The detailed state of one queue, as returned by a describe request.
 #[derive(Debug, Clone)]
 pub struct QueueDescription {
-    /// The queue.
     pub queue: Arc<QueueDefinition>,
-    /// Its figures.
     pub stats: QueueStats,
-    /// The first record of each of the keys with the most records, and their number. Empty unless the caller may work.
+    /// The keys with the longest backlogs: each key's first record and its record count. Empty unless the caller may
+    /// see the queue's records.
     pub longest_keys: Vec<(PeekedRecord, usize)>,
-    /// How its pushes fare.
+    /// The status of push delivery.
     pub push: Option<PushStatus>,
-    /// Kafka's share consumers.
+    /// The Kafka share consumers that read the queue.
     pub members: Vec<ShareMember>,
 }
 
-/// An open record.
+/// A record that the queue has not finished, as returned by a peek (a read that does not lease it).
 #[derive(Debug, Clone)]
 pub struct PeekedRecord {
-    /// What the queue knows of it.
+    /// The record's delivery state.
     pub open: OpenRecord,
-    /// The record.
     pub record: QueueRecord,
 }
 
-/// A dead letter that is neither redriven nor discarded.
+/// A record in the dead-letter topic that has been neither queued for redelivery (redriven) nor discarded.
 #[derive(Debug, Clone)]
 pub struct PeekedDeadLetter {
-    /// Its offset in the dead-letter topic.
+    /// The dead letter's offset in the dead-letter topic.
     pub offset: Offset,
-    /// The record.
     pub record: QueueRecord,
 }
 
-/// The records of a look, and their memory in the caller's share.
+/// The records that a peek has read from a queue without leasing them.
 #[derive(Debug)]
 pub struct Peeked<R> {
     /// The records. Those that their log no longer has are left out.
     pub records: Vec<R>,
-    /// Counts them.
+    /// Counts the records against the caller's memory limit.
     pub memory: Permit,
 }
 
@@ -149,7 +146,7 @@ impl Gateway {
         let Description { summary, longest_keys: mut keys, push, members } = *description;
         let deadline = Instant::now() + QUERY_TIMEOUT;
 
-        // A key with one record that has never failed keeps nothing waiting.
+        // Omit keys with a single record that has never failed, because they block nothing.
         let is_known = |it: &SourceRef| it.has_dead_letters || queue.settings.topics.contains(&it.of.topic);
         let may_manage = self.may_manage(&queue) && summary.sources.values().all(is_known);
         keys.retain(|(first, length)| may_manage && (*length > 1 || first.failures > 0));
@@ -166,7 +163,7 @@ impl Gateway {
         Ok(QueueDescription { queue, stats, longest_keys, push, members })
     }
 
-    /// Looks at open records without leasing them: those in a state, those of a key, or both.
+    /// Returns unfinished records without leasing them, selected by state, by key, or both.
     ///
     /// # Errors
     /// As [`Gateway::receive`]; [`Error::Invalid`] for a key unless the queue orders by keys.
@@ -180,7 +177,7 @@ impl Gateway {
         let queue = self.queue_to_manage(name)?;
         within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
         if key.is_some() && queue.settings.rules.order != Order::Key {
-            return Err(violation("?key", "needs-order", "only a queue with the order 'key' knows its keys"));
+            return Err(violation("?key", "needs-order", "looking up a key requires a queue with the order 'key'"));
         }
 
         let topics = &queue.settings.topics;
@@ -193,7 +190,8 @@ impl Gateway {
         self.read_all(&queue, &sources, wanted, |open, record| PeekedRecord { open, record }).await
     }
 
-    /// The dead letters from an offset on that are neither redriven nor discarded.
+    /// Reads a queue's dead letters starting at an offset, omitting those that were already queued for redelivery
+    /// (redriven) or discarded.
     ///
     /// # Errors
     /// As [`Gateway::choose_dead_letters`].
@@ -277,7 +275,9 @@ impl Gateway {
             missing.map(|name| Stall { cause: StallCause::Scan, detail: format!("there is no topic '{name}'") }),
         );
         if !queue.settings.topics.iter().all(|topic| self.sees_topic(topic.as_str())) {
-            stalls.iter_mut().for_each(|stall| stall.detail = "the details need describe on all its topics".to_owned());
+            stalls.iter_mut().for_each(|stall| {
+                stall.detail = "the details require the describe permission on all of the queue's topics".to_owned()
+            });
         }
         if self.has_credential_ended(queue) {
             let (cause, setting) = match queue.settings.push {
@@ -285,8 +285,12 @@ impl Gateway {
                 None => (StallCause::DeadLetters, "dead_letter_topic"),
             };
             stalls.retain(|stall| stall.cause != cause);
-            stalls
-                .push(Stall { cause, detail: format!("the credential that set it up has ended; set {setting} again") });
+            stalls.push(Stall {
+                cause,
+                detail: format!(
+                    "the credential that configured the queue has expired or was revoked; set {setting} again"
+                ),
+            });
         }
         QueueStats { counts, unread, dead, totals, oldest_ready, waiting_workers, members, stalls }
     }
@@ -309,7 +313,7 @@ impl Gateway {
     }
 }
 
-/// The ranges of a dead-letter topic that have no mark.
+/// The offset ranges of a dead-letter topic that have been neither queued for redelivery (redriven) nor discarded.
 fn unchosen(marks: &[(Range<Offset>, bool)], log: &LogState) -> Vec<Range<Offset>> {
     let starts = [Offset::ZERO].into_iter().chain(marks.iter().map(|(offsets, _)| offsets.end));
     let ends = marks.iter().map(|(offsets, _)| offsets.start).chain([Offset::MAX]);

@@ -1,13 +1,14 @@
-//! Queues (`docs/decisions/queues.md`). Their coordinators handle offsets, and the gateway reads the records.
+//! Operations on queues (`docs/decisions/queues.md`). A queue's coordinator tracks only offsets and delivery state;
+//! the gateway reads the records themselves.
 //!
 //! | file | subject |
 //! |---|---|
 //! | `settings`, `admin` | checking settings; creating, changing and deleting a queue |
 //! | `work`, `receipt` | receiving and settling records |
-//! | `describe`, `positions` | figures and open records; seeking, redriving and discarding |
+//! | `describe`, `positions` | statistics and unfinished records; seeking, redriving and discarding |
 //! | `share` | Kafka's share consumers |
 //! | `background`, `scanner`, `dead_letters` | the tasks on the node of the coordinator |
-//! | `read` | the records at the addresses of a reply |
+//! | `read` | reading the records that a coordinator refers to by offset |
 
 pub(super) mod admin;
 pub(super) mod background;
@@ -36,9 +37,10 @@ use tidegate_types::{GroupId, TopicName};
 
 use super::Gateway;
 
-/// The bit that each derived hash has, so that none is 0.
+/// A bit that is set in every derived hash, so that no hash is 0.
 const HASH_KIND: i64 = 1 << 62;
-/// Hashes keys and the ids of records. It is the same in all clusters, so that a restore changes neither.
+/// The fixed key with which record keys and record ids are hashed. It is the same in all clusters, so that the hashes
+/// stay valid after a restore.
 const PUBLIC_HASH: ClusterSecret = ClusterSecret::new([0; 32]);
 
 impl Gateway {
@@ -65,18 +67,21 @@ impl Gateway {
         let queue = self.queue_for(Operation::Read, name)?;
         self.authorize_member(name, queue.settings.topics.iter().map(TopicName::as_str))?;
         if self.read_filter().is_some_and(|filter| queue.settings.filter != Some(filter)) {
-            return Err(AccessError::forbidden("this token works only on queues that have its filter").into());
+            return Err(
+                AccessError::forbidden("this token works only on queues whose filter equals its scope.filter").into()
+            );
         }
         Ok(queue)
     }
 
-    /// Finds a queue whose open records and dead letters the caller may see and move.
+    /// Finds a queue, and checks that the caller may inspect and reposition its unfinished records and dead letters.
     fn queue_to_manage(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
         self.refuse_record_rules("manage a queue")?;
         self.queue_to_work(name)
     }
 
-    /// The coordinator can know of a topic that this node's definition of the queue still lacks.
+    /// Checks read permission on topics that the coordinator already reads for the queue, but that are still missing
+    /// from this node's copy of the queue definition.
     fn authorize_sources(&self, queue: &QueueDefinition, sources: &SourceRefs) -> Result<(), Error> {
         let topics = sources.values().filter(|source| !source.has_dead_letters).map(|source| &source.of.topic);
         let mut unknown = topics.filter(|topic| !queue.settings.topics.contains(*topic)).peekable();
@@ -86,13 +91,15 @@ impl Gateway {
         }
     }
 
-    /// Whether [`Gateway::queue_to_manage`] succeeds. A missing right is not noted for the audit.
+    /// Whether [`Gateway::queue_to_manage`] would succeed. A missing permission is not audited.
     fn may_manage(&self, queue: &QueueDefinition) -> bool {
         let topics = queue.settings.topics.iter().map(|topic| Resource::topic(topic.as_str()));
         let mut needed = topics.chain([Resource::group(queue.name.as_str())]);
         self.bound_identity().is_none() && needed.all(|resource| self.may(Operation::Read, resource))
     }
 
+    /// Checks that no queue has this name, because consumer groups and queues share one namespace.
+    ///
     /// # Errors
     /// [`QueueError::NameOfQueue`].
     pub(super) fn check_is_no_queue(&self, group: &GroupId) -> Result<(), Error> {
@@ -123,13 +130,13 @@ impl Gateway {
     }
 }
 
-/// The hash by which a queue orders the records of a key. States contain it, so it never changes.
+/// The hash that identifies a key in a queue. It is stored in queue state, so the algorithm must never change.
 fn key_hash(topic: &str, key: &[u8]) -> NonZeroU64 {
     let hash = PUBLIC_HASH.derive_id(HASH_KIND, &[b"queue key", topic.as_bytes(), key]);
     NonZeroU64::new(hash.cast_unsigned()).unwrap_or(NonZeroU64::MIN)
 }
 
-/// The error for a reply that does not belong to its call.
+/// The error for a coordinator reply of the wrong type.
 fn unexpected() -> Error {
-    Error::Internal("the coordinator of a queue has given the reply of another call".to_owned())
+    Error::Internal("the queue coordinator returned a reply of the wrong type".to_owned())
 }

@@ -1,4 +1,4 @@
-//! Where a queue is in its topics: seeking, and choosing what becomes of dead letters.
+//! Reads and moves a queue's positions in its topics, and redrives or discards dead letters.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,41 +19,42 @@ use crate::gateway::topics::restore::check_restored;
 use crate::gateway::topics::violation;
 use crate::subscription::{OffsetReset, ReadBound, StartPosition, resolve};
 
-/// The ranges of unfinished offsets of a queue, besides one for each partition.
+/// The maximum number of unfinished offset ranges reported for a queue, in addition to one per partition.
 const RANGES_MAX: usize = 10_000;
 
-/// Where a queue is in a partition.
+/// A queue's progress in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuePosition {
-    /// The partition.
     pub partition: TopicPartition,
-    /// All records from here on are unread.
+    /// The first offset that the queue has not read yet.
     pub next_offset: Offset,
-    /// The earlier offsets that are not finished, ascending. In the dead-letter topic: those that are neither discarded
-    /// nor redriven and finished.
+    /// The offset ranges before `next_offset` that the queue has not finished, in ascending order. In the dead-letter
+    /// topic, a record counts as finished once it was discarded, or was redelivered and then finished.
     pub open: Vec<Range<Offset>>,
 }
 
-/// Where a queue goes on.
+/// The position from which a queue continues after a seek.
 #[derive(Debug, Clone)]
 pub enum SeekTarget {
-    /// In all partitions of all its topics, or of one.
+    /// The same starting point in every partition of one topic, or of all the queue's topics.
     Start(QueueStart, Option<TopicName>),
-    /// In these partitions. In the dead-letter topic, the finished offsets are discarded.
+    /// An explicit position for each partition. A position in the dead-letter topic discards the dead letters that it
+    /// marks as finished.
     Positions(Vec<QueuePosition>),
 }
 
-/// Some dead letters, by their offsets in the dead-letter topic.
+/// Selects the dead letters to redeliver or discard, by their offsets in the dead-letter topic.
 #[derive(Debug, Clone)]
 pub enum DeadLetters {
-    /// All before this offset; with `None`, all that are there.
+    /// All dead letters before this offset, or all existing ones with `None`.
     Before(Option<u64>),
-    /// These.
+    /// The dead letters at exactly these offsets.
     At(Vec<u64>),
 }
 
 impl Gateway {
-    /// The positions of a queue. With more than 10,000 ranges, they include the narrowest runs of finished offsets.
+    /// Returns a queue's positions. If there are more than 10,000 unfinished ranges, the closest ranges are merged, so
+    /// some finished offsets are reported as unfinished.
     ///
     /// # Errors
     /// [`QueueError::NotFound`], [`Error::LeaderUnavailable`].
@@ -74,11 +75,11 @@ impl Gateway {
             .collect())
     }
 
-    /// Makes a queue forget its open records in some partitions, also leased ones, and read from other offsets on.
+    /// Moves a queue to new offsets in some partitions. It drops its unfinished records there, including leased ones.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::OffsetOutOfRange`] beyond the end of a log, [`QueueError::NotFound`], and the
-    /// errors of a write.
+    /// [`Error::Invalid`], [`Error::OffsetOutOfRange`] beyond the end of a log, [`QueueError::NotFound`], and write
+    /// errors.
     pub async fn seek_queue(&self, name: &GroupId, target: SeekTarget) -> Result<(), Error> {
         let queue = self.queue_to_manage(name)?;
         let mut positions = Vec::new();
@@ -114,11 +115,11 @@ impl Gateway {
         self.call_queue(&queue, QueueCall::Seek { positions }).await.map(drop)
     }
 
-    /// Redrives or discards dead letters, and returns how many have had no choice before. The first choice stays.
+    /// Queues dead letters for redelivery (redrives them) or discards them, and returns how many were affected. A dead
+    /// letter that was already redriven or discarded is left unchanged.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`], [`QueueError`], and the errors of a
-    /// write.
+    /// [`Error::Invalid`], [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`], [`QueueError`], and write errors.
     pub async fn choose_dead_letters(
         &self,
         name: &GroupId,
@@ -148,7 +149,7 @@ impl Gateway {
         }
     }
 
-    /// The partition with the dead letters of a queue, which the caller may read.
+    /// Returns the partition that holds a queue's dead letters, after checking that the caller may read it.
     pub(super) async fn dead_letter_log(&self, queue: &QueueDefinition) -> Result<(PartitionRef, LogState), Error> {
         let missing = || QueueError::Refused("the queue has no dead-letter topic".to_owned());
         let name = queue.settings.dead_letter_topic.as_ref().ok_or_else(missing)?;
@@ -161,7 +162,7 @@ impl Gateway {
         Ok((of, log))
     }
 
-    /// Where `from` is in each partition of a topic.
+    /// Resolves `from` to an offset in each partition of a topic.
     pub(super) async fn find_starts(&self, topic: &Topic, from: QueueStart) -> Result<Vec<Start>, Error> {
         check_restored(topic)?;
         let position = match from {
@@ -187,7 +188,8 @@ impl Gateway {
             .collect())
     }
 
-    /// Offsets that are deleted already are left out, or the queue would count them as lost.
+    /// Validates the positions of a seek against the logs. Offsets below the log start are dropped, because the queue
+    /// would otherwise count their records as lost.
     async fn checked_positions(
         &self,
         queue: &QueueDefinition,
@@ -216,7 +218,7 @@ impl Gateway {
     }
 }
 
-/// An offset up to which the log has acknowledged records.
+/// Checks that an offset is not beyond the high watermark.
 fn check_end(requested: u64, log: &LogState) -> Result<Offset, Error> {
     let latest = log.high_watermark;
     let beyond = || Error::OffsetOutOfRange { requested, earliest: log.log_start, latest, reason: RangeReason::Future };
@@ -231,11 +233,14 @@ fn check_ranges(position: &QueuePosition) -> Result<(), Error> {
     if bounds.chain([position.next_offset]).is_sorted() {
         return Ok(());
     }
-    let detail = format!("the open ranges of {} must be ascending, and end before next_offset", position.partition);
+    let detail = format!(
+        "the open ranges of {} (unfinished offsets) must be ascending, and end before next_offset",
+        position.partition
+    );
     Err(violation("/positions", "not-ascending", detail))
 }
 
-/// The ranges between the open ones.
+/// The finished offset ranges, which lie between the unfinished ones.
 fn finished(position: &QueuePosition) -> Vec<Range<Offset>> {
     let starts = [Offset::ZERO].into_iter().chain(position.open.iter().map(|offsets| offsets.end));
     let ends = position.open.iter().map(|offsets| offsets.start).chain([position.next_offset]);

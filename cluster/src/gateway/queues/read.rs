@@ -1,4 +1,5 @@
-//! Reads the records at the addresses that a coordinator names.
+//! Reads queue records from their logs. A coordinator refers to a record only by its address: a source partition and an
+//! offset.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,7 +23,7 @@ use crate::limits::LimitKind;
 use crate::subscription::LogHandle;
 use crate::subscription::chunks::Chunk;
 
-/// The bytes of one read for a worker. Its next records, and those of other workers, are likely among them.
+/// The size of one log read for a worker. It reads ahead, because the following records are likely to be needed next.
 const READ_BYTES: usize = 128 << 10;
 const ID_BYTES_MAX: usize = 64;
 
@@ -39,22 +40,22 @@ pub(super) mod header {
     pub(crate) const TIMESTAMP: &str = "tg-timestamp";
     pub(crate) const ALL: [&str; 9] = [TOPIC, PARTITION, OFFSET, QUEUE, DELIVERIES, MESSAGE, REASON, ID, TIMESTAMP];
 
-    /// The [`REASON`] of a dead letter that has no record, and reports lost ones.
+    /// The [`REASON`] of a dead letter that reports lost records instead of containing a record.
     pub(crate) const LOST: &str = "lost";
 }
 
-/// A record of a queue. A dead letter appears as its original, with the headers that it has got.
+/// A record of a queue. A dead letter appears as the original record plus the dead-letter headers.
 #[derive(Debug, Clone)]
 pub struct QueueRecord {
-    /// The same in each delivery, also after a redrive. It has only letters, digits and `-`.
+    /// The record's id, which stays the same in every delivery, even from the dead-letter topic. It has only letters,
+    /// digits and `-`.
     pub id: String,
-    /// Its partition.
     pub partition: TopicPartition,
-    /// The record. Its encoding is that of its topic if it has none of its own.
+    /// The record. If it has no encoding of its own, the topic's encoding is filled in.
     pub record: OwnedRecord,
 }
 
-/// The last value of a header.
+/// Returns the value of the record's last header with this name.
 pub(super) fn header_of<'r>(record: &Record<'r>, name: &str) -> Option<&'r [u8]> {
     record.headers.iter().filter(|header| header.name == name).last()?.value
 }
@@ -63,7 +64,7 @@ pub(super) fn text_header<'r>(record: &Record<'r>, name: &str) -> Option<&'r str
     std::str::from_utf8(header_of(record, name)?).ok()
 }
 
-/// Reads records of one queue. It checks no rights.
+/// Reads records of one queue. It checks no permissions.
 pub(super) struct Reader<'r> {
     gateway: &'r Gateway,
     queue: &'r QueueDefinition,
@@ -74,7 +75,7 @@ pub(super) struct Reader<'r> {
 struct OpenSource {
     topic: Arc<Topic>,
     log: LogHandle,
-    /// The offsets that the queue may have, and the log still has.
+    /// The readable offsets whose records have not been deleted or truncated since the queue scanned them.
     kept: std::ops::Range<Offset>,
     chunk: Option<Arc<Chunk>>,
 }
@@ -84,7 +85,7 @@ impl<'r> Reader<'r> {
         Self { gateway, queue, sources, open: BTreeMap::new() }
     }
 
-    /// The record at an address, or what has become of it.
+    /// Returns the record at a partition and offset, or the reason why it no longer exists.
     ///
     /// # Errors
     /// The log cannot be read now, or is damaged.
@@ -113,18 +114,19 @@ impl<'r> Reader<'r> {
     }
 }
 
-/// Another record can take an offset after a log has lost its end, so the id has the timestamp too.
+/// Wraps a log record as a queue record, and derives its id. The id covers the timestamp too, because a different
+/// record can reuse an offset after a log truncation.
 fn plain(queue: &QueueDefinition, topic: &Topic, partition: PartitionIndex, record: &Record<'_>) -> QueueRecord {
     let topic_id = topic.public_id().get();
     let timestamp = record.timestamp.millis().to_be_bytes();
     let hash = PUBLIC_HASH.derive_id(HASH_KIND, &[queue.name.as_str().as_bytes(), topic_id.as_bytes(), &timestamp]);
     let mut id = String::with_capacity(ID_BYTES_MAX);
-    // A text can always be written to.
+    // Writing to a string cannot fail.
     let _ = write!(id, "{hash:016x}-{partition}-{}", record.offset);
     QueueRecord { id, partition: TopicPartition { topic: topic.name.clone(), partition }, record: record.into() }
 }
 
-/// `None` unless a queue has written the dead letter as the copy of a record.
+/// Reconstructs the original record from a dead letter. `None` if the dead letter is not a copy that a queue wrote.
 fn original_of(letter: &Record<'_>) -> Option<QueueRecord> {
     let is_id =
         |id: &&str| id.len() <= ID_BYTES_MAX && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
@@ -139,7 +141,7 @@ fn original_of(letter: &Record<'_>) -> Option<QueueRecord> {
 }
 
 impl Gateway {
-    /// Opens the log of a source in which the queue has read `offset`.
+    /// Opens the log of one of the queue's partitions, to read the previously scanned record at `offset`.
     async fn open_source(&self, source: &SourceRef, offset: Offset) -> Result<OpenSource, Error> {
         let topic = self.topic_of(&source.of)?;
         let has_it = |log: &LogHandle| kept_offsets(log, source).is_ok_and(|kept| offset < kept.end);
@@ -148,7 +150,7 @@ impl Gateway {
             None => {
                 let opened = self.broker.logs().open(&[source.of.name()]).await.pop();
                 let opened = opened.unwrap_or(Err(Error::LeaderUnavailable))?;
-                // Only the log of another node takes a call to open.
+                // Opening a log needs a request only if the log is on another node.
                 let is_routed = matches!(opened, Log::Routed(_));
                 let log = LogHandle::new(&topic, opened, None, Arc::clone(self.broker.fetch_context()));
                 if is_routed {
@@ -167,14 +169,15 @@ impl Gateway {
         Ok(OpenSource { topic, log, kept, chunk: None })
     }
 
-    /// The topic of a source. If this node's metadata lacks it, the coordinator's metadata decides.
+    /// Returns the topic of a partition that a queue reads. If this node's metadata lacks it, the error is retryable,
+    /// because the coordinator's metadata may be newer.
     pub(super) fn topic_of(&self, of: &PartitionRef) -> Result<Arc<Topic>, Error> {
         let topic = self.broker.topic(of.topic.as_str()).ok().filter(|topic| topic.id == of.id);
         let topic = topic.filter(|topic| topic.partition(of.partition).is_some()).ok_or(Error::LeaderUnavailable)?;
         check_restored(&topic).map(|()| topic)
     }
 
-    /// The records from a readable offset on; `None` if it is deleted.
+    /// Reads consecutive records starting at an offset; `None` if that offset was deleted.
     pub(super) async fn chunk_at(
         &self,
         log: &LogHandle,
@@ -202,17 +205,18 @@ impl Gateway {
     }
 }
 
-/// The readable offsets that have the same records as in the epoch in which the queue has seen the log.
+/// The readable offsets whose records are unchanged since the leader epoch in which the queue scanned the log.
 fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<std::ops::Range<Offset>, Error> {
     let readable = log.readable()?;
     Ok(readable.start..end_since(log, source, readable.end)?.unwrap_or(readable.end))
 }
 
-/// The first offset below `reached` that the log has lost since the queue has seen it.
+/// Detects that records which the queue has scanned were lost in a log truncation. Returns the truncation offset if it
+/// is below `reached`, and `None` otherwise.
 pub(super) fn end_since(log: &LogHandle, source: &SourceRef, reached: Offset) -> Result<Option<Offset>, Error> {
     let now = log.position(reached);
     let end = log.resume_at(LogPosition { epoch: source.epoch, ..now });
-    // A node that is alone calls an epoch that it does not know invalid.
+    // A single-node cluster reports an unknown epoch as invalid.
     let end = end.map_err(|_| Error::LeaderUnavailable)?;
     Ok(Some(end).filter(|end| *end < reached && now.epoch > source.epoch))
 }

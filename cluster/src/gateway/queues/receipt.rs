@@ -1,10 +1,10 @@
-//! Receipts as clients have them: URL-safe base64 of these bytes.
+//! Encodes the receipts with which workers acknowledge records. A receipt is the URL-safe base64 of these bytes:
 //!
 //! ```text
 //!   version 1 │ source, offset and lease number, in postcard's format │ 8 bytes of a keyed hash of these and the queue
 //! ```
 //!
-//! No worker can make the receipt of another worker's record.
+//! The keyed hash keeps a worker from forging the receipt for another worker's record.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,10 +15,10 @@ use tidegate_model::queues::Receipt;
 use super::HASH_KIND;
 
 const VERSION: u8 = 1;
-/// The longest receipt has 34 bytes.
+/// The buffer size for a receipt before base64 encoding. The longest receipt has 34 bytes.
 const BYTES_MAX: usize = 36;
 
-/// Writes and reads the receipts of one queue.
+/// Encodes and decodes one queue's receipts, the tokens with which workers acknowledge records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Receipts {
     pub(super) secret: ClusterSecret,
@@ -34,7 +34,7 @@ impl Receipts {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// `None` if the text was changed, or belongs to another queue.
+    /// Decodes a receipt that a worker sent. `None` if it was tampered with, or belongs to another queue.
     pub(super) fn decode(self, text: &str) -> Option<Receipt> {
         let mut buffer = [0; BYTES_MAX];
         let length = URL_SAFE_NO_PAD.decode_slice(text, &mut buffer).ok()?;
@@ -62,7 +62,7 @@ mod tests {
         Receipt { address: Address { source: SourceIndex(source), offset }, lease }
     }
 
-    /// Workers keep receipts over an upgrade.
+    /// The format must be stable, because workers hold receipts across an upgrade.
     #[test]
     fn receipts_keep_their_text() {
         let small = receipt(2, Offset::new(300).unwrap(), 5);

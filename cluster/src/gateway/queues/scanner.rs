@@ -1,4 +1,5 @@
-//! Reads the topics of a queue, and tells its coordinator which records they have.
+//! Scans a queue's sources (the partitions that it reads) in rounds, and reports new records to the queue's
+//! coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,55 +30,58 @@ use crate::limits::{LimitKind, Permit};
 use crate::subscription::chunks::Chunk;
 use crate::subscription::{LogChanges, LogHandle};
 
-/// What one round reads, in all sources together.
+/// The maximum number of bytes that one scan round reads from all of the queue's partitions together.
 const ROUND_BYTES: usize = 4 << 20;
 const ROUND_RECORDS: usize = 20_000;
 const ROUND_SOURCES: usize = 64;
-/// After this time, a filter ends its round.
+/// The maximum time that one scan round spends evaluating the queue's filter.
 const FILTER_TIME: Duration = Duration::from_millis(100);
-/// How long one source may delay the others.
+/// The timeout for reading one partition, so that a slow partition does not hold up the queue's other partitions.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// The producer's node has checked a delay by its own clock, which may be ahead by this.
+/// The clock skew tolerated when checking a record's delivery delay against its limit, because the node that accepted
+/// the record used its own clock.
 const CLOCK_SKEW_MS: i64 = 60_000;
-const NO_QUOTA: &str = "its user has used up the quota bytes_out_per_second, in which skipped records count";
-/// A round skips what the quota allows in a second. If that exceeds the quota, the next round follows after this time.
+const NO_QUOTA: &str = "the queue's user has used up the quota bytes_out_per_second, which also counts skipped records";
+/// How long a queue's scan pauses when its owner's read quota is used up, which leaves quota for the owner's own
+/// requests. Records that the queue's filter skips count against that quota, up to one second's worth per scan round.
 const QUOTA_PAUSE: Duration = Duration::from_secs(4);
-/// A longer wait for the quota is reported.
+/// If the scan waits longer than this for its owner's read quota, the queue is reported as stalled.
 const LONG_QUOTA_WAIT: Duration = Duration::from_secs(10);
 
 struct Scanner<'s> {
     node: &'s Gateway,
-    /// The queue's owner, in whose shares of the node the work counts.
+    /// The queue's owner, whose per-user limits the scan counts against.
     owner: Gateway,
     queue: &'s QueueDefinition,
     filter: Option<Arc<Expression>>,
     logs: BTreeMap<SourceIndex, OpenLog>,
-    /// The lock is never contended. It lets reads share the scanner.
+    /// Tracks which logs have changed. The lock is never contended; it only lets concurrent reads share the scanner.
     changes: Mutex<LogChanges>,
-    /// The sources that could not be read, each with its error and the time of the next attempt.
+    /// The partitions that could not be read, each with its error and the time of the next attempt.
     failed: BTreeMap<SourceIndex, (String, Instant)>,
-    /// The sources that may have something to report. A round looks at no others.
+    /// The partitions that may have changed. A scan round checks only these.
     unchecked: BTreeSet<SourceIndex>,
-    /// When a round next looks at all sources.
+    /// The time at which all of the queue's partitions are checked again, changed or not.
     next_full_check: Instant,
-    /// The source that the next round reads first.
+    /// The partition that the next scan round reads first, so that partitions take turns.
     turn: SourceIndex,
-    /// That of the last plan.
+    /// The generation of the last scan plan (the coordinator's list of offsets to read). A change means that the
+    /// coordinator ignored or lost the last scan results, which must then be reported again.
     generation: Option<u64>,
-    /// Counts the state of the queue.
+    /// Counts the queue's state against the memory limit.
     held: Option<Permit>,
-    /// Whether the state may grow.
+    /// Whether the memory limit allows the queue's state to grow.
     has_room: bool,
     quota: QuotaWait,
-    /// Until then, the scans leave the quota to the requests of their user.
+    /// Scanning pauses until this time, to leave quota for the owner's own requests.
     resumes_at: Instant,
-    /// Whether the last round left records unread because of the quota.
+    /// Whether the last scan round left records unread because of the queue owner's read quota.
     is_throttled: bool,
 }
 
 struct OpenLog {
     log: LogHandle,
-    /// The log start that the coordinator has been told.
+    /// The log start offset that was last reported to the queue's coordinator.
     start: Offset,
 }
 
@@ -88,12 +92,13 @@ struct Read {
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
     chunk: Arc<Chunk>,
-    /// The cache may drop the chunk while a filter waits for a core, so it counts here too.
+    /// Reserves memory for the records in `chunk`, because the cache may evict them, and stop counting them, while the
+    /// filter waits for a thread.
     _memory: Permit,
 }
 
 impl Gateway {
-    /// Runs until it is dropped.
+    /// Reads new records from a queue's partitions and reports them to its coordinator, until the future is dropped.
     pub(super) async fn scan_queue(&self, queue: &QueueDefinition) {
         let owner = self.accounting_for(queue);
         let mut report = StallReport::new(StallCause::Scan);
@@ -144,7 +149,8 @@ impl Gateway {
 }
 
 impl Scanner<'_> {
-    /// Reports what is new in the logs, or waits for a change. Returns the next plan; `None` asks for a new one.
+    /// Runs one scan round: reports new records to the coordinator, or waits for a log to change. Returns which offsets
+    /// to read next, or `None` if the coordinator must be asked for them.
     async fn round(&mut self, plan: Option<ScanPlan>) -> Option<ScanPlan> {
         let Some(plan) = plan else {
             return self.report(None, ScanResults::default()).await;
@@ -195,7 +201,8 @@ impl Scanner<'_> {
         }
     }
 
-    /// The plan that follows from a reply. The next round looks at the sources of that reply.
+    /// Merges the coordinator's reply into the plan of offsets to read, and schedules the reply's partitions for the
+    /// next scan round.
     fn merge(&mut self, mut plan: ScanPlan, next: ScanPlan) -> Option<ScanPlan> {
         if !next.is_partial {
             self.next_full_check = Instant::now();
@@ -222,15 +229,15 @@ impl Scanner<'_> {
         }
     }
 
-    /// Counts the state in the memory of the node. Returns whether it fits.
+    /// Counts the queue's state against the memory limit. Returns whether it fits.
     fn count_memory(&mut self, plan: &ScanPlan) -> bool {
         let memory_limit = self.owner.limit(LimitKind::Queues);
         self.held.take();
-        // A state that is too large stays in memory, so it takes what is left.
+        // The state stays in memory even if it does not fit, so reserve whatever is left.
         let left = memory_limit.free();
         self.held = memory_limit.admit(plan.memory.min(left)).ok();
         if !self.has_room {
-            // The rounds without room have left records unread.
+            // Records were left unread while memory was short.
             self.next_full_check = Instant::now();
         }
         self.has_room = self.held.is_some() && plan.memory < left;
@@ -243,7 +250,7 @@ impl Scanner<'_> {
         self.logs.remove(&planned.index);
     }
 
-    /// Opens the logs that are missing or have a new version.
+    /// Opens the logs of the planned partitions that are not open yet, or whose handles are no longer readable.
     async fn open_logs(&mut self, plan: &ScanPlan) {
         let planned = BTreeSet::from_iter(plan.sources.iter().map(|source| source.index));
         self.logs.retain(|index, open| planned.contains(index) && open.log.readable().is_ok());
@@ -276,7 +283,8 @@ impl Scanner<'_> {
         self.changes = Mutex::new(changes);
     }
 
-    /// A source whose log has changed otherwise than by appends is read in the next round.
+    /// Checks the queue's partitions for changes and reads new records. If a log changed other than by appends, for
+    /// example by truncation, only that change is reported, and reading resumes in the next round.
     async fn poll_sources(&mut self, plan: &ScanPlan) -> ScanResults {
         let mut results = ScanResults::default();
         let mut unread = Vec::new();
@@ -330,7 +338,8 @@ impl Scanner<'_> {
         results
     }
 
-    /// Adds what has happened to a log. Returns the offsets to read, if nothing has.
+    /// If a log has changed other than by appends, for example by truncation, adds that change to `results`. If it has
+    /// only grown, returns the offsets to read.
     fn compare(&mut self, planned: &PlannedSource, results: &mut ScanResults) -> Result<Option<Range<Offset>>, Error> {
         let Some(OpenLog { log, start }) = self.logs.get_mut(&planned.index) else { return Ok(None) };
         let readable = log.readable()?;
@@ -347,7 +356,7 @@ impl Scanner<'_> {
         Ok(wanted.filter(|offsets| !offsets.is_empty()))
     }
 
-    /// `None` if the records were deleted meanwhile.
+    /// Reads a partition's records at `offsets`; `None` if they were deleted meanwhile.
     async fn read(&self, planned: &PlannedSource, offsets: Range<Offset>, bytes: usize) -> Result<Option<Read>, Error> {
         let OpenLog { log, .. } = &self.logs[&planned.index];
         let epoch = log.position(offsets.start).epoch;
@@ -377,7 +386,7 @@ impl Scanner<'_> {
         };
         let (scans, skipped_bytes) = self.owner.compute(work, scan_all).await?;
 
-        // The other records count when they are delivered.
+        // Only skipped records count against the quota here. The others count when they are delivered.
         if skipped_bytes > 0 && !self.owner.charge(Direction::Out, skipped_bytes as u64).is_zero() {
             self.resumes_at = Instant::now() + QUOTA_PAUSE;
         }
@@ -385,19 +394,19 @@ impl Scanner<'_> {
     }
 }
 
-/// The sources of which the queue has enough records.
+/// The partitions from which the queue's coordinator currently wants no more records.
 fn paused(plan: &ScanPlan) -> Vec<SourceIndex> {
     plan.sources.iter().filter(|source| source.wanted.is_none()).map(|source| source.index).collect()
 }
 
-/// Decides what a queue gets to know of each record.
+/// Applies a queue's filter to scanned records, and extracts the fields that the coordinator needs.
 struct Classifier {
     is_ordered_by_key: bool,
     filter: Option<Arc<Expression>>,
     now: Timestamp,
-    /// For all sources together.
+    /// The maximum number of bytes that the filter may skip in one scan round, over all partitions.
     skipped_bytes_max: usize,
-    /// The limits for one source.
+    /// The maximum number of records examined per partition in one scan round.
     records_max: usize,
     filter_time: Duration,
 }
@@ -422,7 +431,8 @@ impl Classifier {
         scan
     }
 
-    /// `None` if the record is not for this queue.
+    /// Extracts the fields that the queue's coordinator needs from a record. Returns `None` if the record does not
+    /// match the queue's filter, or is a dead letter that only reports lost records.
     fn record(&self, read: &Read, record: &Record<'_>) -> Option<ScannedRecord> {
         let mut topic = read.topic.name.as_str();
         let mut dead_reason = None;

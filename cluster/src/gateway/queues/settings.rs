@@ -1,4 +1,4 @@
-//! The settings of a queue, as requests state them, and their rules.
+//! Applies and validates the queue settings given in a request.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -14,13 +14,13 @@ use tidegate_types::{GroupId, TopicName};
 
 use crate::gateway::topics::violation;
 
-/// The length of a lease in ms: up to 12 hours.
+/// The allowed durations, in ms, for which a worker can lease a record: up to 12 hours.
 pub(super) const LEASE_MS: RangeInclusive<u32> = 100..=43_200_000;
-/// The longest backoff in ms: 30 days.
+/// The longest delay before a failed record is redelivered, in ms: 30 days.
 pub(super) const BACKOFF_MS_MAX: u32 = 2_592_000_000;
 const LEASE_MS_DEFAULT: u32 = 30_000;
 const TOPICS_MAX: usize = 100;
-/// The start of a queue's name that its dead-letter topic has.
+/// How many leading characters of a queue's name are kept when its dead-letter topic's name must be shortened.
 const NAME_CHARACTERS_KEPT: usize = 200;
 
 /// Where a queue begins in a topic.
@@ -29,18 +29,18 @@ pub enum QueueStart {
     /// At the earliest record.
     #[default]
     Earliest,
-    /// At the end.
+    /// At the end of the log, so that only new records are delivered.
     Latest,
     /// At the first record with at least this timestamp, in ms since 1970-01-01 UTC.
     Timestamp(i64),
 }
 
-/// The settings that a request names. [`QueueSettings`] and [`QueueRules`] have their meanings.
+/// The settings given in a request. See [`QueueSettings`] and [`QueueRules`] for their meanings.
 #[derive(Debug, Clone, Default)]
 #[expect(missing_docs, reason = "the settings have them")]
 pub struct QueueChange {
     pub topics: Option<BTreeSet<TopicName>>,
-    /// Applies to the topics that are added.
+    /// Where to start in newly added topics.
     pub from: QueueStart,
     pub filter: Option<String>,
     pub order: Option<Order>,
@@ -53,12 +53,12 @@ pub struct QueueChange {
     pub is_paused: Option<bool>,
     pub dead_letter_topic: Option<Option<TopicName>>,
     pub push: Option<Option<Push>>,
-    /// In place of the caller. Another user needs `alter` on the cluster.
+    /// The user that the queue runs as, instead of the caller. Naming another user requires `alter` on the cluster.
     pub runs_as: Option<Principal>,
 }
 
 impl QueueChange {
-    /// The settings of a new queue.
+    /// Returns the settings of a new queue: the defaults, overridden by this request.
     pub(super) fn of_new(&self, name: &GroupId) -> Result<QueueSettings, Error> {
         let rules = QueueRules::default();
         let backoff = if matches!(self.push, Some(Some(_))) { Backoff::OF_PUSHES } else { rules.backoff };
@@ -72,6 +72,8 @@ impl QueueChange {
         })
     }
 
+    /// Applies this change to a queue's current settings, and validates the result.
+    ///
     /// # Errors
     /// [`Error::Invalid`].
     pub(super) fn applied_to(&self, known: &QueueSettings) -> Result<QueueSettings, Error> {
@@ -100,7 +102,8 @@ impl QueueChange {
     }
 }
 
-/// `<name>.dlq`. A name that no topic can have is shortened and gets a hash.
+/// The default dead-letter topic, `<name>.dlq`. If that is not a valid topic name, it is sanitised, shortened and given
+/// a hash suffix.
 fn dead_letter_topic_of(name: &GroupId) -> Option<TopicName> {
     let plain = TopicName::new(&format!("{name}.dlq")).ok().filter(|topic| !topic.is_internal());
     plain.or_else(|| {
@@ -112,6 +115,8 @@ fn dead_letter_topic_of(name: &GroupId) -> Option<TopicName> {
     })
 }
 
+/// Checks that a request field's value is within `range`.
+///
 /// # Errors
 /// [`Error::Invalid`].
 pub(super) fn within<T: PartialOrd + Display + Copy>(
@@ -125,18 +130,22 @@ pub(super) fn within<T: PartialOrd + Display + Copy>(
     Err(violation(
         pointer,
         "out-of-range",
-        format!("it must be from {} to {}, not {value}", range.start(), range.end()),
+        format!("the value must be from {} to {}, not {value}", range.start(), range.end()),
     ))
 }
 
 fn check(settings: &QueueSettings) -> Result<(), Error> {
     let QueueSettings { topics, lease_ms, dead_letter_topic, rules, push, .. } = settings;
     if topics.len() > TOPICS_MAX {
-        return Err(violation("/topics", "out-of-range", format!("a queue reads at most {TOPICS_MAX} topics")));
+        return Err(violation("/topics", "out-of-range", format!("a queue can read at most {TOPICS_MAX} topics")));
     }
     if let Some(internal) = topics.iter().chain(dead_letter_topic).find(|topic| topic.is_internal()) {
         let pointer = if topics.contains(internal) { "/topics" } else { "/dead_letter_topic" };
-        return Err(violation(pointer, "reserved-name", format!("'{internal}' is an internal topic")));
+        return Err(violation(
+            pointer,
+            "reserved-name",
+            format!("'{internal}' is an internal topic, which a queue cannot use"),
+        ));
     }
     if dead_letter_topic.as_ref().is_some_and(|topic| topics.contains(topic)) {
         return Err(violation("/dead_letter_topic", "own-topic", "a queue cannot read its own dead letters"));
@@ -154,7 +163,7 @@ fn check(settings: &QueueSettings) -> Result<(), Error> {
     within("/push/timeout_ms", push.timeout_ms, 100..=900_000)
 }
 
-/// The settings that are not as they were asked for.
+/// Lists the settings whose actual values differ from the requested ones.
 pub(super) fn differences(wanted: &QueueSettings, actual: &QueueSettings) -> Vec<Difference> {
     let pairs = fields(wanted).into_iter().zip(fields(actual)).filter(|(wanted, actual)| wanted != actual);
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -190,7 +199,7 @@ fn fields(settings: &QueueSettings) -> [(&'static str, Value); 12] {
 mod tests {
     use super::*;
 
-    /// Each name of a queue has its own dead-letter topic, which clients may have.
+    /// Every queue name maps to a distinct dead-letter topic name that is valid and not internal.
     #[test]
     fn dead_letter_topics_have_valid_names() {
         let long = "x".repeat(255);

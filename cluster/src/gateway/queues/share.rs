@@ -1,4 +1,4 @@
-//! Kafka's share consumers. A share group is the queue of its name.
+//! Serves Kafka's share consumers. Each share group is backed by the queue with the same name.
 
 use std::collections::BTreeSet;
 
@@ -14,30 +14,29 @@ use super::unexpected;
 use crate::ShareMember;
 use crate::gateway::Gateway;
 
-/// A sign of life from a share consumer.
+/// A share consumer's heartbeat request.
 #[derive(Debug, Clone)]
 pub struct ShareHeartbeat {
-    /// The member.
     pub member: MemberId,
-    /// Its epoch. 0 joins, and -1 leaves.
+    /// The member epoch: 0 to join the group, and -1 to leave it.
     pub epoch: i32,
-    /// The id that its client states.
+    /// The consumer's `client.id`.
     pub client_id: String,
-    /// The address of its client.
+    /// The consumer's network address.
     pub client_host: String,
-    /// The topics that it asks for; `None` if they have not changed.
+    /// The subscribed topics; `None` if they have not changed since the last heartbeat.
     pub topics: Option<BTreeSet<TopicName>>,
 }
 
 impl Gateway {
-    /// Takes a heartbeat. Returns the member, and whether its client has to be told its assignment. The result is
-    /// `None` while the queue does not exist, because none of the topics does.
+    /// Handles a heartbeat. Returns the member, and whether its assignment must be sent to the client. Returns `None`
+    /// while none of the subscribed topics exists, because the queue has not been created yet.
     ///
-    /// A queue that is missing is created with the group's configs, without backoff and without a dead-letter topic. It
-    /// gets each existing topic that a member asks for.
+    /// A missing queue is created from the group's configs, without backoff and without a dead-letter topic. Every
+    /// existing topic that a member subscribes to is added to the queue.
     ///
     /// # Errors
-    /// [`MemberError::Unknown`](crate::MemberError::Unknown); else as [`Gateway::ensure_queue`].
+    /// [`MemberError::Unknown`](crate::MemberError::Unknown); otherwise as [`Gateway::ensure_queue`].
     pub async fn share_heartbeat(
         &self,
         name: &GroupId,
@@ -61,10 +60,10 @@ impl Gateway {
         Ok(Some((membership.member, membership.has_news)))
     }
 
-    /// Takes topics out of a queue. Their open records are skipped.
+    /// Removes topics from a queue. Their unfinished records are skipped.
     ///
     /// # Errors
-    /// [`Error::Access`] without `delete` on the group and `read` on the topics; else as [`Gateway::alter_queue`].
+    /// [`Error::Access`] without `delete` on the group and `read` on the topics; otherwise as [`Gateway::alter_queue`].
     pub async fn remove_share_topics(&self, name: &GroupId, topics: &BTreeSet<TopicName>) -> Result<(), Error> {
         self.queue_for(Operation::Delete, name)?;
         self.authorize_reading(topics.iter().map(TopicName::as_str))?;
@@ -73,7 +72,7 @@ impl Gateway {
         self.change_queue(name, without).await.map(drop)
     }
 
-    /// Gives a queue that exists the configs of its group that have just been set.
+    /// Applies newly set group configs to the queue with the same name, if it exists.
     pub(in crate::gateway) async fn follow_group_config(&self, name: &GroupId, set: &[String]) -> Result<(), Error> {
         let image = self.metadata().image;
         let config = image.share_config(name);
@@ -89,7 +88,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// Lets a queue read those of some topics that exist, as [`Gateway::share_heartbeat`] does.
+    /// Adds the existing topics among `wanted` to a queue, as [`Gateway::share_heartbeat`] does.
     ///
     /// # Errors
     /// As [`Gateway::ensure_queue`].
@@ -116,13 +115,14 @@ impl Gateway {
                 ..QueueChange::default()
             };
             match Box::pin(self.ensure_queue(name, &new)).await {
-                // Another member was faster.
+                // Another member created the queue first.
                 Err(Error::QueueDiffers { .. }) => {}
                 created => return created.map(drop),
             }
         }
 
-        // Each worker needs the right on each topic. Whoever has set up dead letters or pushes has chosen the topics.
+        // Adding a topic affects others: every worker needs permission to read it, and whoever set up dead letters or
+        // pushes did so for specific topics.
         let queue = self.queue_to_work(name)?;
         if queue.settings.has_destination() || queue.owner != self.owner() || self.has_scope() {
             self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;

@@ -1,4 +1,4 @@
-//! The state of a queue for a backup, and from one.
+//! Exports a queue's state for a backup, and imports it during a restore.
 
 use tidegate_machines::queues::calls::{ExportedPart, ImportedPart, ImportedSource, PartId, QueueCall, Reply};
 use tidegate_model::error::Error;
@@ -16,7 +16,8 @@ use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
 impl Gateway {
-    /// Returns a part of a snapshot. Without `part`, it takes a new snapshot and returns its first part.
+    /// Exports one part of a snapshot of a queue's delivery state, for a backup. Without `part`, takes a new snapshot
+    /// and returns its first part.
     ///
     /// # Errors
     /// [`Error::Access`] without `read` on the queue and its topics; [`Error::Queue`].
@@ -31,12 +32,12 @@ impl Gateway {
         Ok(part)
     }
 
-    /// Imports a part of a snapshot into some partitions, each with its index in the snapshot. When this returns, the
-    /// part is in the queue's log. A crash between two parts leaves an incomplete state, which nobody sees while the
-    /// topics are being restored or the queue is paused.
+    /// Imports one part of a backed-up snapshot of a queue's delivery state. `partitions` maps the snapshot's partition
+    /// numbers to this cluster's partitions. The part is durable when this returns. A crash between two parts leaves an
+    /// incomplete state, which workers do not see while the topics are being restored or the queue is paused.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::Queue`], and the errors of a write.
+    /// [`Error::Invalid`], [`Error::Queue`], and write errors.
     pub async fn import_queue(
         &self,
         name: &GroupId,
@@ -51,7 +52,7 @@ impl Gateway {
 
         let names = std::collections::BTreeSet::from_iter(partitions.iter().map(|(_, at)| at.clone()));
         if names.len() < partitions.len() {
-            return Err(violation("/sources", "duplicate", "a partition is given twice"));
+            return Err(violation("/sources", "duplicate", "a partition is given twice in the queue import"));
         }
         let logs = self.broker.logs().describe(names.into_iter().collect(), LeaderWait::Full).await;
 

@@ -1,4 +1,4 @@
-//! Receiving records, and settling them.
+//! The operations of a queue's workers: receiving records, and settling them with acknowledgements.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,14 +24,16 @@ use crate::gateway::{Gateway, Work};
 use crate::limits::{Limit, Permit};
 use crate::subscription::fetch_wait::FetchWait;
 
-/// The records of one receive, and the verdicts of one request.
+/// The maximum number of records in one receive, and of acknowledgements in one request.
 const RECORDS_MAX: usize = 10_000;
 const PER_KEY_MAX: usize = 100;
-/// A receive looks past so many grants of records that no longer exist, although its time is over.
+/// If all leased records turn out to be deleted, a receive tries again up to this many times, even past its deadline.
 const EMPTY_GRANTS_MAX: usize = 8;
-/// The longest wait of one call to the coordinator.
+/// The maximum time that one request to the queue's coordinator waits for records. A longer receive sends several
+/// requests.
 const CALL_WAIT: Duration = Duration::from_secs(20);
-/// The same for a call with verdicts, which a node that stops does not give up.
+/// The maximum long-poll time at the queue's coordinator for a receive request that also acknowledges records. The
+/// request is not cancelled at shutdown, so a longer wait would delay the shutdown.
 const SETTLING_WAIT: Duration = Duration::from_secs(1);
 
 /// A worker's request for records.
@@ -39,23 +41,24 @@ const SETTLING_WAIT: Duration = Duration::from_secs(1);
 pub struct ReceiveRequest {
     /// The worker's name, for operators.
     pub worker: String,
-    /// With the same key, a repeated request gets the same records while their lease lasts.
+    /// An idempotency key. A retry with the same key gets the same records while their lease lasts.
     pub key: Option<String>,
-    /// The most records.
     pub max_records: usize,
-    /// The most bytes of keys, values and headers. The first record may exceed it.
+    /// The maximum number of bytes of keys, values and headers. The first record may exceed it.
     pub max_bytes: usize,
-    /// The most records of one key.
+    /// The maximum number of records with the same key in one response.
     pub per_key: usize,
-    /// The length of the lease; `None` for that of the queue.
+    /// The lease duration; `None` uses the queue's setting.
     pub lease_ms: Option<u32>,
     /// The time to wait for a record.
     pub max_wait: Duration,
-    /// Whether each record that has failed is delivered alone.
+    /// Whether a record whose earlier delivery failed is delivered on its own, so that a poison message cannot fail
+    /// others.
     pub isolates_failures: bool,
-    /// Only records of these partitions, and redriven ones. The ids are those of [`Topic::id`](crate::Topic::id).
+    /// If set, only records from these partitions are delivered, plus redelivered dead letters. The topic ids are
+    /// values of [`Topic::id`](crate::Topic::id).
     pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
-    /// What counts the records; `None` for the caller's memory for responses.
+    /// The memory limit that the records count against; `None` uses the caller's limit for responses.
     pub memory: Option<Limit>,
 }
 
@@ -76,13 +79,17 @@ impl ReceiveRequest {
         }
     }
 
-    /// The verdict on records that this attempt does not pass on. With a key, another attempt may have got them too.
+    /// The acknowledgement type for records that were leased for this request but never sent to the worker: normally
+    /// `Release`. With an idempotency key it is `Unsent`, because a retry of the request may have delivered the same
+    /// records.
     const fn release_type(&self) -> AckType {
         if self.key.is_some() { AckType::Unsent } else { AckType::Release }
     }
 
+    /// Validates the request's fields.
+    ///
     /// # Errors
-    /// [`Error::Invalid`], with the name of the field as its pointer.
+    /// [`Error::Invalid`], with a JSON pointer to the invalid field.
     fn check(&self) -> Result<(), Error> {
         within("/max_records", self.max_records, 1..=RECORDS_MAX)?;
         within("/per_key", self.per_key, 1..=PER_KEY_MAX)?;
@@ -90,44 +97,42 @@ impl ReceiveRequest {
     }
 }
 
-/// What a worker says of a record that it has got.
+/// A worker's acknowledgement of one received record.
 #[derive(Debug, Clone)]
 pub struct RecordAck<R = String> {
-    /// The receipt of the delivery.
+    /// The token that the worker received with the record, which identifies the delivery.
     pub receipt: R,
-    /// What becomes of the record.
+    /// What to do with the record, such as finish it, retry it or reject it.
     pub ack_type: AckType,
-    /// The reason of a failure.
+    /// The worker's error message, if processing the record failed.
     pub error: Option<String>,
 }
 
-/// A record under a lease.
+/// A record delivered to a worker, which holds it exclusively until it acknowledges it or the lease expires.
 #[derive(Debug, Clone)]
 pub struct Job {
-    /// The record.
     pub record: QueueRecord,
-    /// What the worker answers with.
+    /// The token with which the worker acknowledges this delivery.
     pub receipt: String,
-    /// The same for [`Gateway::settle_held`], and the number of the delivery.
+    /// The delivery count, and `receipt` in the unencoded form that [`Gateway::settle_held`] accepts.
     pub delivery: Delivery,
 }
 
-/// The answer to a receive.
+/// The result of a receive request.
 #[derive(Debug)]
 pub struct Received {
-    /// The queue.
     pub queue: Arc<QueueDefinition>,
-    /// The records. Those of a key are in their order.
+    /// The leased records. Records with the same key are in order.
     pub jobs: Vec<Job>,
-    /// The length of their lease.
+    /// How long the worker has to acknowledge the records before they can be redelivered.
     pub lease_ms: u32,
-    /// One for each verdict of the request.
+    /// The outcome of each acknowledgement in the request.
     pub outcomes: Vec<Outcome>,
-    /// Counts the records in the caller's share of the memory.
+    /// Counts the records against the caller's memory limit.
     pub memory: Permit,
 }
 
-/// The records that a transaction acknowledges.
+/// The validated receipts of the queue records that a transaction acknowledges.
 #[derive(Debug)]
 pub(crate) struct PreparedReceipts {
     queue: Arc<QueueDefinition>,
@@ -136,17 +141,18 @@ pub(crate) struct PreparedReceipts {
 }
 
 impl Gateway {
-    /// Takes verdicts in their order. Each can be repeated. When this returns, their effects are durable.
+    /// Applies acknowledgements in order. Each is safe to retry, and their effects are durable when this returns.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`QueueError::NotFound`], [`Error::LeaderUnavailable`], and the errors of a write.
+    /// [`Error::Invalid`], [`QueueError::NotFound`], [`Error::LeaderUnavailable`], and write errors.
     pub async fn settle(&self, name: &GroupId, acks: Vec<RecordAck>) -> Result<Vec<Outcome>, Error> {
         let queue = self.queue_to_work(name)?;
         let (settlements, are_valid) = self.read_acks(&queue, acks)?;
         Ok(with_invalid(self.send_acks(&queue, settlements).await?, &are_valid))
     }
 
-    /// As [`Gateway::settle`], for a protocol that keeps the receipts of `queue` for its client.
+    /// As [`Gateway::settle`], but with unencoded receipts. Used for pushes and Kafka share sessions, where the node
+    /// keeps the receipts itself.
     ///
     /// # Errors
     /// As [`Gateway::settle`].
@@ -164,7 +170,8 @@ impl Gateway {
         Ok(outcomes)
     }
 
-    /// Gives records back that no worker has seen. It needs no right, and does not wait.
+    /// Returns records to the queue that were leased but never sent to a worker. Needs no permission, and does not wait
+    /// for the coordinator's response.
     pub fn give_back(&self, queue: &QueueDefinition, receipts: impl IntoIterator<Item = Receipt>) {
         self.notify_acks(queue, receipts, AckType::Release);
     }
@@ -177,17 +184,17 @@ impl Gateway {
         }
     }
 
-    /// Guards the records of a receive while its answer is made.
+    /// Returns a guard that releases the received records if their response is not sent.
     pub fn unsent(&self, received: &Received, request: &ReceiveRequest) -> Unsent<'_> {
         let receipts = received.jobs.iter().map(|job| job.delivery.receipt).collect();
         Unsent { gateway: self, queue: Arc::clone(&received.queue), receipts, ack_type: request.release_type() }
     }
 
-    /// Takes verdicts, and then waits for records and leases them. Without a wait, both are one write. The lease is
-    /// durable when this returns.
+    /// Applies acknowledgements, then waits for records and leases them. If no wait is needed, both happen in one
+    /// write. The lease is durable when this returns.
     ///
     /// # Errors
-    /// As [`Gateway::settle`], and why the first record cannot be read. The verdicts may have been taken.
+    /// As [`Gateway::settle`], or the error from reading the first record. The acknowledgements may have been applied.
     pub async fn receive(
         &self,
         name: &GroupId,
@@ -200,7 +207,8 @@ impl Gateway {
         Ok(Received { outcomes: with_invalid(received.outcomes, &are_valid), ..received })
     }
 
-    /// As [`Gateway::receive`], for a protocol that keeps the receipts of `queue` for its client.
+    /// As [`Gateway::receive`], but with unencoded receipts. Used where the node keeps the receipts for its client, as
+    /// in Kafka share sessions.
     ///
     /// # Errors
     /// As [`Gateway::receive`].
@@ -249,7 +257,7 @@ impl Gateway {
                 Err(Error::LeaderUnavailable) if retry.again(self.broker.leaders()).await => continue,
                 delivered => delivered?,
             }
-            // A grant without a job had only records that no longer exist.
+            // If records were granted but none is delivered, all of them have been deleted.
             empty_grants += usize::from(is_granted);
             let is_over = (!is_granted || empty_grants >= EMPTY_GRANTS_MAX) && Instant::now() >= deadline;
             if !received.jobs.is_empty() || self.is_draining() || is_over {
@@ -258,7 +266,7 @@ impl Gateway {
         }
     }
 
-    /// A request without a key gets one, so that this node can repeat it after a failover.
+    /// Builds the request to the coordinator. It always has an id, so that this node can retry it after a failover.
     fn acquire_request(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<AcquireRequest, Error> {
         let secret = self.secret()?;
         let caller = self.caller().to_string();
@@ -298,11 +306,11 @@ impl Gateway {
         if let Reply::Work(work_reply) = reply { Ok(work_reply) } else { Err(unexpected()) }
     }
 
-    /// Reads the records of a grant. Those that no longer exist are finished. The first one that cannot be read or does
-    /// not fit goes back with all after it, because they may have its key.
+    /// Reads the records that the coordinator has granted, and marks deleted ones as finished. The first record that
+    /// cannot be read or does not fit is released together with all later ones, because they may share its key.
     ///
     /// # Errors
-    /// Only if there is no job.
+    /// Fails only if no record can be delivered.
     async fn deliver(
         &self,
         received: &mut Received,
@@ -312,7 +320,7 @@ impl Gateway {
         let queue = Arc::clone(&received.queue);
         let mut unsent = self.unsent(received, request);
         unsent.receipts.extend(work_reply.grant.iter().map(|delivery| delivery.receipt));
-        // The rights may have ended during the wait.
+        // The caller may have lost its permissions during the wait.
         self.queue_to_work(&queue.name)?;
         self.authorize_sources(&queue, &work_reply.sources)?;
 
@@ -352,9 +360,9 @@ impl Gateway {
             rest = if failure.is_none() { later } else { rest };
         }
 
-        // What exceeds `max_bytes` is in the answer of no attempt.
+        // No attempt can have delivered the records beyond `max_bytes`, so they are simply released.
         let release_type = if failure.is_some() { request.release_type() } else { AckType::Release };
-        // A damaged record fails, so that it does not stay in front of the others.
+        // A damaged record counts as a failed delivery, so that it does not block the others forever.
         let failure = failure.filter(|_| received.jobs.is_empty());
         if let Some((error, first)) = failure.as_ref().filter(|error| error.is_damage()).zip(rest.first()) {
             let failed = ack_of(first.receipt, AckType::Nack { delay_ms: None });
@@ -364,11 +372,12 @@ impl Gateway {
         let settled = self.send_acks(&queue, settlements).await;
 
         unsent.keep();
-        // If they are not given back, their lease ends.
+        // If releasing the records failed, they return when their lease expires.
         failure.or(settled.err().filter(|_| received.jobs.is_empty())).map_or(Ok(()), Err)
     }
 
-    /// Why the caller's token may not read a record. A redriven one has not passed the filter of the queue.
+    /// Returns why the filter in the caller's token forbids reading a record, if it does. This is needed because
+    /// redelivered dead letters bypass the queue's filter.
     async fn why_foreign(
         &self,
         record: &QueueRecord,
@@ -381,8 +390,8 @@ impl Gateway {
         let matches = move || Expression::compile(&filter).map(|filter| filter.evaluate(at.partition, &record.get()));
         Ok(match Box::pin(self.compute(Work::Heavy, matches)).await? {
             Ok(Ok(Some(true))) => None,
-            Ok(Err(_)) => Some("the filter of its worker's token is too expensive for it"),
-            _ => Some("the filter of its worker's token does not match it"),
+            Ok(Err(_)) => Some("the filter of the worker's token is too expensive to evaluate for this record"),
+            _ => Some("the filter of the worker's token does not match this record"),
         })
     }
 
@@ -396,7 +405,7 @@ impl Gateway {
         }
     }
 
-    /// Returns the verdicts whose receipts are valid, and for each verdict whether it is among them.
+    /// Returns the acknowledgements with valid receipts, and a validity flag for each of the given acknowledgements.
     fn read_acks(&self, queue: &QueueDefinition, acks: Vec<RecordAck>) -> Result<(Vec<Settlement>, Vec<bool>), Error> {
         within("", acks.len(), 0..=RECORDS_MAX)?;
         let receipts = Receipts { secret: self.secret()?, queue: queue.id };
@@ -415,7 +424,7 @@ impl Gateway {
         Ok((settlements, are_valid))
     }
 
-    /// Checks the rights and the receipts of a transaction's step.
+    /// Checks permissions and decodes the receipts of the queue records that a transaction acknowledges.
     pub(crate) fn prepare_receipts(&self, name: &GroupId, texts: &[String]) -> Result<PreparedReceipts, Error> {
         let queue = self.queue_to_work(name)?;
         within("/queue/ack", texts.len(), 1..=RECORDS_MAX)?;
@@ -425,7 +434,8 @@ impl Gateway {
         Ok(PreparedReceipts { coordinator: self.coordinator_of_queue(&queue)?, queue, receipts })
     }
 
-    /// Locks the records for a transaction, and returns when that is durable. The caller limits the time.
+    /// Locks the queue records that a transaction acknowledges, and returns when the lock is durable. This has no
+    /// timeout of its own, so the caller must apply one.
     pub(crate) async fn write_receipts(
         &self,
         PreparedReceipts { queue, receipts, .. }: PreparedReceipts,
@@ -436,7 +446,7 @@ impl Gateway {
     }
 }
 
-/// Gives records back when it is dropped, as when their answer fails or its client has left.
+/// A guard that releases leased records when dropped, for example if the response fails or the client disconnects.
 #[derive(Debug)]
 #[must_use]
 pub struct Unsent<'g> {
@@ -447,7 +457,7 @@ pub struct Unsent<'g> {
 }
 
 impl Unsent<'_> {
-    /// The records stay leased.
+    /// Disarms the guard, so that the records stay leased.
     pub fn keep(mut self) {
         self.receipts.clear();
     }
@@ -467,7 +477,7 @@ fn settlement(RecordAck { receipt, ack_type, error }: RecordAck<Receipt>) -> Set
     Settlement { receipt, ack_type, error: error.as_deref().map(shortened) }
 }
 
-/// The outcomes of all verdicts, from those of the valid ones.
+/// Returns one outcome per acknowledgement in the request, by inserting an outcome for each invalid receipt.
 fn with_invalid(outcomes: Vec<Outcome>, are_valid: &[bool]) -> Vec<Outcome> {
     let mut outcomes = outcomes.into_iter();
     let outcome = |is_valid: &bool| is_valid.then(|| outcomes.next()).flatten().unwrap_or(Outcome::InvalidReceipt);

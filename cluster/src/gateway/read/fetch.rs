@@ -20,9 +20,9 @@ use crate::subscription::{
 /// One read of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchRequest {
-    /// Where to begin.
+    /// The position at which the read starts.
     pub position: StartPosition,
-    /// Where to begin if the log does not hold that position.
+    /// Where to start instead if `position` is out of range, like Kafka's `auto.offset.reset`.
     pub reset: OffsetReset,
     /// How much to read, and how long to wait for it.
     pub limits: FetchLimits,
@@ -31,7 +31,8 @@ pub struct FetchRequest {
 }
 
 impl FetchRequest {
-    /// A single batch can be read during a restore, which compares it with that of its backup.
+    /// Rejects a fetch while the topic is being restored from a backup. A fetch of one batch at an explicit offset is
+    /// allowed, because the restore uses it to compare the log with the backup.
     fn check_restored(self, topic: &Topic) -> Result<(), Error> {
         let is_single = matches!(self.position, StartPosition::Offset(_))
             && self.limits.max_bytes == 1
@@ -41,12 +42,12 @@ impl FetchRequest {
 }
 
 impl Gateway {
-    /// Reads on from a position in each of the partitions. If a log does not hold the next offset, now or later,
-    /// `reset` applies.
+    /// Opens a reader at a position in each of the partitions. `reset` applies whenever the next offset is out of
+    /// range.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::OffsetOutOfRange`],
-    /// [`Error::LeaderUnavailable`], or the disk's.
+    /// [`Error::LeaderUnavailable`], or a disk error.
     pub async fn subscribe(
         &self,
         from: Vec<(TopicPartition, StartPosition)>,
@@ -87,7 +88,7 @@ impl Gateway {
         }
     }
 
-    /// Whether the caller may read a partition, and it has no leader.
+    /// Whether a partition has no leader. Always false if the caller may not read it.
     pub fn is_offline(&self, at: &TopicPartition) -> bool {
         let has_no_leader =
             |topic: Arc<Topic>| topic.partition(at.partition).is_some_and(|state| state.leader.is_none());
@@ -95,12 +96,12 @@ impl Gateway {
             && self.authorize_reading([at.topic.as_str()]).is_ok()
     }
 
-    /// Whether [`Gateway::fetch_files`] can read a partition now: this node leads it, or no other node can.
+    /// Whether [`Gateway::fetch_files`] can be used for a partition: this node leads it, or is the only node.
     pub fn has_files(&self, topic: &Topic, partition: PartitionIndex) -> bool {
         self.broker.leaders().is_alone() || self.broker.partitions().leading(topic, partition).is_ok()
     }
 
-    /// Reads on in one partition. It does not check the caller's rights.
+    /// Opens a reader for one partition, without checking the caller's permissions.
     pub(crate) async fn subscribe_to(
         &self,
         topic: &Topic,
@@ -121,8 +122,7 @@ impl Gateway {
         .await?)
     }
 
-    /// Reads stored batches into memory. The result has none if there are none in time, or the
-    /// node is stopping.
+    /// Reads stored batches into memory. The result is empty if none arrive in time or the node is stopping.
     ///
     /// # Errors
     /// As [`Gateway::subscribe`], and [`Error::Overloaded`].
@@ -137,7 +137,7 @@ impl Gateway {
         self.authorize_reading(name)?;
         request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset, isolation).await?.fetch_one(limits).await;
-        // The node may have lost its standing during the wait, and the caller its right.
+        // During the wait, the node lease may have expired or the caller may have lost its permission.
         self.check_lease().await?;
         self.authorize_reading(name).and(fetched)
     }
@@ -170,7 +170,8 @@ impl Gateway {
         Ok(fetched)
     }
 
-    /// Finds stored batches in their files, without reading them. Otherwise as [`Gateway::fetch`].
+    /// As [`Gateway::fetch`], but returns the batches' ranges in the segment files instead of reading them, for
+    /// zero-copy sending.
     ///
     /// # Errors
     /// As [`Gateway::subscribe`].
@@ -185,12 +186,12 @@ impl Gateway {
         self.authorize_reading(name)?;
         request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset, isolation).await?.fetch_one(limits).await;
-        // The node may have lost its standing during the wait, and the caller its right.
+        // During the wait, the node lease may have expired or the caller may have lost its permission.
         self.check_lease().await?;
         self.authorize_reading(name).and(fetched)
     }
 
-    /// The offsets of a partition, with the answer to `query`.
+    /// Returns a partition's offsets and the result of `query`.
     ///
     /// # Errors
     /// As [`Gateway::subscribe`], without [`Error::OffsetOutOfRange`].

@@ -1,4 +1,5 @@
-//! Partitions for readers that find the leader themselves and name its epoch, as Kafka's do. Nothing is forwarded.
+//! Partition access for clients that find the leader themselves and send its epoch, as Kafka clients do. Nothing is
+//! forwarded to other nodes.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -15,25 +16,25 @@ use crate::gateway::topics::restore::check_restored;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::subscription::OffsetQuery;
 
-/// Why this node does not answer for a partition.
+/// Why this node cannot serve a read of a partition.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LeaderError {
-    /// The reader's metadata is older than this node's.
-    #[error("the partition has a later leader epoch")]
+    /// The client sent an older leader epoch than the partition's current one.
+    #[error("the partition has a later leader epoch than the request; refresh the metadata and retry")]
     OldEpoch,
-    /// The reader's metadata is newer than this node's.
-    #[error("this node does not know the leader epoch yet")]
+    /// The client sent a leader epoch that this node has not learned of yet.
+    #[error("this node does not know the request's leader epoch yet; retry shortly")]
     UnknownEpoch,
-    /// The answer depends on records that an earlier leader may have acknowledged.
-    #[error("the leader has too few replicas to know the end of the log")]
+    /// This new leader does not know its high watermark yet, and the result depends on it.
+    #[error("the leader has too few replicas to know the end of the log (its high watermark); retry later")]
     UnknownEnd,
     /// The topic is deleted, or this node does not know it yet.
     #[error("no topic has this id")]
     UnknownTopicId,
-    /// The log does not have the offset.
-    #[error("the offset is outside the log")]
+    /// The requested offset is outside the log's offset range.
+    #[error("the requested offset is outside the log")]
     OutOfRange,
-    /// Any other reason.
+    /// An error that none of the other variants covers.
     #[error(transparent)]
     Other(#[from] Error),
 }
@@ -41,15 +42,14 @@ pub enum LeaderError {
 /// An offset with its leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochOffset {
-    /// The offset.
     pub offset: Offset,
-    /// `None` if the log does not know it.
+    /// The offset's leader epoch; `None` if the log does not know it.
     pub epoch: Option<LeaderEpoch>,
     /// The timestamp of its record, after a search by time.
     pub timestamp: Option<Timestamp>,
 }
 
-/// A partition that this node leads, at one moment.
+/// A point-in-time view of a partition that this node leads, used for reads and offset lookups.
 #[derive(Debug)]
 pub struct LedPartition {
     pub(super) replica: Arc<Partition>,
@@ -59,7 +59,7 @@ pub struct LedPartition {
 }
 
 impl Gateway {
-    /// Finds a partition for questions about its offsets. `epoch` is the leader epoch that the caller knows.
+    /// Finds a partition for offset queries. `epoch` is the leader epoch that the caller knows.
     ///
     /// # Errors
     /// As [`Gateway::topic`]; or this node does not lead the partition in that epoch.
@@ -72,7 +72,7 @@ impl Gateway {
         self.open_led(&*self.topic(topic)?, partition, epoch, |_| ())
     }
 
-    /// `watch` gets the replica before its offsets are taken.
+    /// Opens a partition that this node leads. `watch` is called before the offsets are read, so it misses no change.
     pub(super) fn open_led(
         &self,
         topic: &Topic,
@@ -91,7 +91,7 @@ impl Gateway {
         let replica = self.broker.partitions().leading(topic, partition)?;
         watch(&replica);
         let offsets = replica.offsets();
-        // A replica in an earlier role may lack the records of the leaders since.
+        // A replica that is still in an earlier epoch may lack records that later leaders wrote.
         let epoch = current.filter(|_| offsets.role.epoch() == current && offsets.is_serving() && replica.is_open());
         let history = Arc::clone(&topic.history);
         Ok(LedPartition { epoch: epoch.ok_or(Error::LeaderUnavailable)?, replica, offsets, history })
@@ -99,10 +99,10 @@ impl Gateway {
 }
 
 impl LedPartition {
-    /// Answers `query`; `None` if no record fits.
+    /// Looks up the offset for `query`; `None` if no record matches.
     ///
     /// # Errors
-    /// [`LeaderError::UnknownEnd`], or the disk's.
+    /// [`LeaderError::UnknownEnd`], or a disk error.
     pub async fn find(&self, query: OffsetQuery, isolation: Isolation) -> Result<Option<EpochOffset>, LeaderError> {
         let end = self.end(isolation);
         let search = match query {
@@ -120,7 +120,8 @@ impl LedPartition {
         }
     }
 
-    /// Where the records up to `epoch` end, with the last epoch among them; `None` if `epoch` has not begun.
+    /// Answers an `OffsetForLeaderEpoch` query: returns the log's latest leader epoch that does not exceed `epoch`,
+    /// with its end offset. `None` if `epoch` has not started.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochOffset> {
         match epoch.cmp(&self.epoch) {
             Ordering::Greater => return self.saved_epoch_end(epoch),
@@ -138,21 +139,23 @@ impl LedPartition {
             return Some(saved);
         }
         Some(EpochOffset {
-            // The list gets the current epoch with its first record.
+            // The current epoch is added to the list only when its first record is written.
             offset: later.first().map_or(self.offsets.role_start, |(_, first)| *first),
             epoch: Some(earlier.last().map_or(epoch, |(last, _)| *last)),
             timestamp: None,
         })
     }
 
-    /// Where the restored records of an epoch of the saved topic end; `None` if the topic is not restored.
+    /// For a topic restored from a backup, returns where the leader epoch `epoch` ended in the backed-up log, so that
+    /// clients can validate positions from before the restore. `None` if the topic was never restored.
     fn saved_epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochOffset> {
         let saved = self.history.sources.first()?.partitions.get(self.replica.id().partition.get() as usize);
         let offset = saved.map_or(Offset::ZERO, |saved| saved.resume_at(Offset::MAX, epoch));
         Some(EpochOffset { offset, epoch: Some(epoch), timestamp: None })
     }
 
-    /// A client checks its position against the end of this epoch, so it must be the one that has the offset.
+    /// Pairs an offset with the leader epoch that contains it. Clients validate their position against that epoch's
+    /// end.
     pub(super) fn with_epoch(&self, offset: Offset, timestamp: Option<Timestamp>) -> EpochOffset {
         let is_own = offset >= self.offsets.role_start;
         let epoch = if is_own { Some(self.epoch) } else { self.replica.reader().epoch_at(offset) };

@@ -1,4 +1,4 @@
-//! What readers need that follow a topic for a long time.
+//! Operations for long-lived readers, such as streams that follow a topic.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use crate::gateway::{Gateway, Work};
 use crate::limits::LimitKind;
 use crate::subscription::{LatestOffsets, LogHandle};
 
-/// Bytes of a log that are added to an index at a time.
+/// How many bytes of a log are read at a time when indexing the latest record of each key.
 const INDEX_STEP_BYTES: usize = 1 << 20;
 
 impl Gateway {
-    /// Reads the cursor of a topic's reader.
+    /// Decodes a cursor, the token with which a client resumes reading a topic.
     ///
     /// # Errors
     /// [`Error::Cursor`]; [`Error::TopicRestoring`], because the cursor may be valid after the restore.
@@ -26,8 +26,8 @@ impl Gateway {
         Ok(TopicCursor::resume(bytes, topic)?)
     }
 
-    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle
-    /// checks no rights: a reader that keeps it for long uses [`Gateway::until_permissions_change`].
+    /// Opens a partition's log, on whichever node leads it. Waits for a partition that has just been created. The
+    /// handle checks no permissions, so a long-lived reader must use [`Gateway::until_permissions_change`].
     ///
     /// # Errors
     /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
@@ -42,8 +42,8 @@ impl Gateway {
         Ok(LogHandle::new(topic, log, None, Arc::clone(self.broker.fetch_context())))
     }
 
-    /// As [`Gateway::open_log`], but a partition without a leader, or whose log is closed, is opened at once.
-    /// See [`LogHandle::is_known`].
+    /// As [`Gateway::open_log`], but returns a handle immediately even if the partition has no leader or its log is
+    /// closed. See [`LogHandle::is_known`].
     ///
     /// # Errors
     /// As [`Gateway::open_log`].
@@ -90,9 +90,9 @@ impl Gateway {
         }
     }
 
-    /// The latest record of each key from `from` on: up to the last stable offset, or as far as the index has room.
-    /// Records without a key are left out. `None` if records were deleted meanwhile; the caller checks its position and
-    /// calls again.
+    /// Indexes the latest record of each key, from `from` up to the last stable offset or until the index is full.
+    /// Records without a key are omitted. Returns `None` if records were deleted meanwhile; the caller then checks its
+    /// position and retries.
     ///
     /// # Errors
     /// As [`LogHandle::read`]; [`Error::Batch`] for a damaged batch.

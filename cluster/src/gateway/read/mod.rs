@@ -1,4 +1,4 @@
-//! Reading records: once, or for a long time.
+//! The read path: single fetches, Kafka fetch sessions, and long-lived readers.
 
 pub(super) mod fetch;
 pub(super) mod leader;

@@ -1,4 +1,5 @@
-//! One read of a partition that this node leads. It has records whenever the log has some from its offset on.
+//! Performs one read of a partition that this node leads. The read returns records whenever the log has any at or after
+//! the requested offset.
 
 use tidegate_model::error::Error;
 use tidegate_storage::Isolation;
@@ -7,40 +8,40 @@ use tidegate_types::{LeaderEpoch, Offset, SequencedBatch};
 use super::leader::{LeaderError, LedPartition};
 use crate::stored::{FileRanges, ReadOwner, ReadRange, find_records};
 
-/// What a reader wants of one partition.
+/// A reader's fetch position and size limit for one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadPosition {
-    /// The next offset; `None` if the reader has named a number that no log has.
+    /// The next offset; `None` if the reader sent a number that is not a valid offset.
     pub offset: Option<Offset>,
     /// The leader epoch that the reader knows.
     pub epoch: Option<LeaderEpoch>,
-    /// A single batch may be larger.
+    /// The size limit of the read. A single batch may exceed it.
     pub max_bytes: usize,
 }
 
-/// The offsets of a log that each answer names.
+/// The log offsets that every fetch response reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadEnds {
-    /// The first offset.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The end for readers of committed records.
+    /// The last stable offset, up to which `read_committed` consumers can read.
     pub last_stable: Offset,
-    /// The end for other readers.
+    /// The high watermark, up to which `read_uncommitted` consumers can read.
     pub high_watermark: Offset,
 }
 
-/// What a reader gets.
+/// The data that a read returns.
 #[derive(Debug)]
 pub enum ReadContent {
-    /// The reader is at the end, or the answer is full.
+    /// The reader is at the end of the log, or the response is full.
     Nothing,
-    /// Stored batches. Each has a record or a marker for the reader.
+    /// The file ranges of the batches to return. Each batch has a record or a transaction marker for the reader.
     Batches(FileRanges),
-    /// The rest of the log has nothing for the reader. This batch without records takes its position to the end.
+    /// The rest of the log has nothing for the reader. This empty batch advances the reader's position to the end.
     End(Box<SequencedBatch>),
 }
 
-/// The result for one partition.
+/// The result of reading one partition for a fetch.
 #[derive(Debug)]
 pub struct PartitionRead {
     /// The offsets of the log.
@@ -49,7 +50,7 @@ pub struct PartitionRead {
     pub content: ReadContent,
     /// The number of offsets that the batches cover.
     pub(super) offset_count: u64,
-    /// Whether the log has more than the answer.
+    /// Whether the log has more data than this read returns.
     pub(super) is_cut: bool,
 }
 
@@ -61,7 +62,7 @@ impl PartitionRead {
 }
 
 impl LedPartition {
-    /// Finds the batches from `from` on. Without `max_bytes`, it only checks the position.
+    /// Locates the batches starting at offset `from`. Without `max_bytes`, only checks that the offset is in range.
     pub(super) async fn read(
         &self,
         from: Offset,
@@ -72,7 +73,7 @@ impl LedPartition {
         let log_start = self.replica.reader().log_start();
         let end = self.end(isolation);
         if from >= end {
-            // The reader would take an empty answer for the end.
+            // The reader would interpret an empty response as the end of the log.
             self.check_end()?;
         }
         if !(log_start..=self.offsets.log_end).contains(&from) {

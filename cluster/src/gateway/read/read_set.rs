@@ -1,10 +1,12 @@
-//! The partitions that one connection reads from their leader, request after request. Each has its own result.
+//! Tracks the partitions that one connection fetches from their leader across requests, like a Kafka fetch session.
+//! Each partition has its own result.
 //!
 //! ```text
-//!   a new position, a change of the log, unread records ─> due ─> read ─> enough, an error, or the deadline ─> answer
+//!   a new position, a log change, unread records ─> due ─> read ─> enough data, an error, or the deadline ─> response
 //! ```
 //!
-//! A partition that is not due costs nothing. Between two requests, the set holds no log and no file.
+//! Only partitions that are due are read, so idle partitions cost nothing. Between requests, the set holds no log or
+//! file open.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
@@ -28,36 +30,36 @@ use crate::stored::ReadOwner;
 use crate::subscription::fetch_wait::FetchWait;
 use crate::subscription::{FetchLimits, LogChanges};
 
-/// The memory of a partition with its watcher and its answer, or of a topic without its name.
+/// The memory charged for each partition and each topic in a fetch session. A topic's name is charged in addition.
 const ENTRY_BYTES: usize = 768;
-/// Partitions that the reader has removed stay while they are few, because many come back.
+/// How many partitions stay allocated after they are removed from a fetch session, because clients often add them
+/// again.
 const REMOVED_KEPT: usize = 1_024;
-/// One response takes about this part of the files of all responses, so that a few slow readers cannot take all.
+/// One response may use about a sixteenth of the open-file limit for all responses, so that a few slow readers cannot
+/// exhaust it.
 const FILES_DIVISOR: usize = 16;
-/// Clients round their waiting time down. With this margin, a wait ends after their own deadline.
+/// Added to a fetch's maximum wait. Clients round their remaining time down, so the wait would otherwise end just
+/// before their own deadline.
 const WAIT_MARGIN: Duration = Duration::from_millis(2);
 
-/// A topic as a reader names it.
+/// How a fetch request identifies a topic: by name or by id.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TopicRef {
-    /// Its name, which may be invalid.
+    /// The topic name as the client sent it, not validated.
     Name(Arc<str>),
-    /// Its public id.
+    /// The topic id that clients see.
     Id(TopicId),
 }
 
-/// A topic of a [`ReadSet`], until [`ReadSet::begin`].
+/// A handle to a topic in a [`ReadSet`], valid until the next [`ReadSet::begin`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicKey(usize);
 
-/// The answer for one partition.
+/// The fetch result for one partition.
 #[derive(Debug)]
 pub struct ReadAnswer {
-    /// The topic.
     pub topic: TopicKey,
-    /// The partition.
     pub partition: PartitionIndex,
-    /// What was read.
     pub result: Result<PartitionRead, LeaderError>,
     slot: usize,
     counts: Option<Counts>,
@@ -79,49 +81,50 @@ struct TopicSlots {
 struct Slot {
     topic: TopicKey,
     partition: PartitionIndex,
-    /// `None` after the reader has removed the partition.
+    /// The partition's fetch position; `None` after the client has removed the partition from the session.
     position: Option<ReadPosition>,
-    /// What the last answer has said.
+    /// The log offsets reported in the last response.
     reported: Option<ReadEnds>,
-    /// Its place among the answers of the current request.
+    /// The index of this partition's result in the current request.
     answer: Option<usize>,
     is_due: bool,
     is_watched: bool,
 }
 
-/// The partitions of one reader, with their positions. Only the reader moves these.
+/// One reader's partitions and fetch positions. A position changes only when the reader sets it.
 #[derive(Debug, Default)]
 pub struct ReadSet {
     keys: HashMap<TopicRef, TopicKey>,
     topics: Vec<TopicSlots>,
     slots: Vec<Slot>,
-    /// The number of slots with a position.
+    /// The number of partitions that the client currently fetches, excluding removed ones.
     wanted: usize,
-    /// The slots to read, in the order in which they get room.
+    /// The indexes in `slots` of the partitions that need reading, in the order in which they get space in the
+    /// response.
     due: VecDeque<usize>,
     changes: LogChanges,
-    /// The version of the metadata and the isolation with which the other slots were read.
+    /// The metadata version and isolation level of the last read. If either changes, all partitions are read again.
     read_with: Option<(u64, Isolation)>,
     memory: Option<Permit>,
 }
 
-/// One request.
+/// The state of one fetch request.
 struct FetchRound<'g> {
     gateway: &'g Gateway,
     isolation: Isolation,
     max_bytes: u64,
     answers: Vec<ReadAnswer>,
     bytes: u64,
-    /// The files of sealed segments that the answers keep open.
+    /// The number of sealed segment files that the results keep open.
     files: usize,
-    /// Whether a batch has found no room.
+    /// Whether a batch did not fit into the response.
     is_full: bool,
-    /// Whether the reader gains nothing by waiting.
+    /// Whether to respond now instead of waiting for `min_bytes`, for example because a partition has an error.
     is_urgent: bool,
     leader_check: LeaderCheck,
 }
 
-/// An offset beyond the end is wrong only if this node still leads.
+/// Confirms that this node is still the leader before an offset beyond the log end is reported as out of range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LeaderCheck {
     Unchecked,
@@ -131,7 +134,8 @@ enum LeaderCheck {
 }
 
 impl ReadSet {
-    /// Begins a request. Unless it `continues` the last one, it names all its partitions, and each gets an answer.
+    /// Starts a fetch request. An incremental fetch `continues` the previous one. A full fetch must list all its
+    /// partitions, and gets a result for each.
     ///
     /// # Errors
     /// As [`ReadSet::set`].
@@ -156,6 +160,8 @@ impl ReadSet {
         Ok(())
     }
 
+    /// Adds a topic to the set, and returns the handle with which its partitions are added.
+    ///
     /// # Errors
     /// As [`ReadSet::set`].
     pub fn add_topic(&mut self, gateway: &Gateway, topic: TopicRef) -> Result<TopicKey, Error> {
@@ -178,7 +184,7 @@ impl ReadSet {
     /// Adds a partition, or moves its position.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] beyond the caller's share of [`LimitKind::Subscriptions`].
+    /// [`Error::Overloaded`] beyond the caller's per-user limit of [`LimitKind::Subscriptions`].
     pub fn set(
         &mut self,
         gateway: &Gateway,
@@ -211,7 +217,7 @@ impl ReadSet {
         Ok(())
     }
 
-    /// Removes those of the partitions that the set has.
+    /// Removes the given partitions, ignoring any that are not in the set.
     pub fn remove(&mut self, topic: &TopicRef, partitions: impl Iterator<Item = PartitionIndex>) {
         let Some(&TopicKey(place)) = self.keys.get(topic) else { return };
         for index in partitions.filter_map(|partition| self.topics[place].slots.get(&partition)) {
@@ -224,8 +230,9 @@ impl ReadSet {
         self.wanted == 0
     }
 
-    /// Waits for `min_bytes` in all partitions together. Answers for those with batches, an error or new offsets, by
-    /// topic. Only the first batch may exceed `max_bytes`. The set cannot be used after a cancelled call.
+    /// Waits for a total of `min_bytes`. Returns results, grouped by topic, for the partitions that have batches, an
+    /// error or new offsets. Only the first batch may exceed `max_bytes`. The set cannot be used after a cancelled
+    /// call.
     pub async fn read(&mut self, gateway: &Gateway, limits: FetchLimits, isolation: Isolation) -> Vec<ReadAnswer> {
         let node_limits = &gateway.broker.config().limits;
         let max_wait = limits.max_wait.min(Duration::from_millis(node_limits.max_wait_ms));
@@ -272,13 +279,13 @@ impl ReadSet {
     }
 
     async fn read_due(&mut self, round: &mut FetchRound<'_>) {
-        // One change each at most: partitions that change all the time must not keep this busy.
+        // Bound the loop by the number of partitions, so that constant changes cannot keep it running.
         for _ in 0..self.slots.len() {
             let Some(change) = self.changes.next_now() else { break };
             self.note(change);
         }
 
-        // The metadata has the leaders and the rights.
+        // A metadata change can affect leaders and permissions.
         let metadata = round.gateway.metadata();
         let read_with = Some((metadata.version, round.isolation));
         if std::mem::replace(&mut self.read_with, read_with) != read_with {
@@ -333,7 +340,8 @@ impl ReadSet {
         })
     }
 
-    /// Keeps the answers that tell the reader something, and notes which partitions the next request has to read.
+    /// Drops the results that have no batches, no error and the same log offsets as in the last response. Also marks
+    /// the partitions that the next fetch must read.
     fn finish(&mut self, mut answers: Vec<ReadAnswer>) -> Vec<ReadAnswer> {
         answers.retain(|answer| {
             let read = answer.result.as_ref().ok();
@@ -349,7 +357,7 @@ impl ReadSet {
             has_moved || !is_empty
         });
 
-        // Those that have got room come last in the next request.
+        // For fairness, partitions that returned data come last in the next request.
         for answer in &answers {
             if let (Ok(read), Some(counts)) = (&answer.result, &answer.counts) {
                 counts.read(read.offset_count, read.bytes());
@@ -381,7 +389,8 @@ impl ReadSet {
 }
 
 impl FetchRound<'_> {
-    /// Reads a partition as far as the answer has room. One that `had_room` before keeps it.
+    /// Reads as much of a partition as fits into the response. `had_room` means that an earlier read in this request
+    /// already got space in the response, which the partition keeps.
     async fn read(
         &mut self,
         led: &LedPartition,
@@ -408,7 +417,8 @@ impl FetchRound<'_> {
         Ok(PartitionRead { content: ReadContent::Nothing, is_cut: true, ..read })
     }
 
-    /// Returns whether the caller may keep the files of a read open. Otherwise a later request gets its batches.
+    /// Counts a read's segment files against the caller's open-file limit, and returns whether they fit. If not, the
+    /// batches are left for a later fetch.
     fn count_files(&mut self, read: &mut PartitionRead) -> bool {
         let ReadContent::Batches(batches) = &mut read.content else { return true };
         let limit = self.gateway.limit(LimitKind::ResponseFiles);
@@ -419,19 +429,19 @@ impl FetchRound<'_> {
         true
     }
 
-    /// Adds an answer, or replaces the one at `place`. Returns its place.
-    fn put(&mut self, place: Option<usize>, answer: ReadAnswer) -> usize {
-        self.bytes += answer.bytes();
-        self.is_urgent |= match &answer.result {
+    /// Adds a result, or replaces the one at index `place`. Returns its index.
+    fn put(&mut self, place: Option<usize>, response: ReadAnswer) -> usize {
+        self.bytes += response.bytes();
+        self.is_urgent |= match &response.result {
             // An empty response would only make the reader ask again at once.
             Ok(read) => read.is_cut && self.bytes > 0,
-            // No other node would answer, and the partition reports when it knows its end.
+            // Keep waiting: no other node could serve the read, and the partition signals when its end is known.
             Err(error) => !matches!(error, LeaderError::UnknownEnd),
         };
 
         match place {
-            Some(place) => self.answers[place] = answer,
-            None => self.answers.push(answer),
+            Some(place) => self.answers[place] = response,
+            None => self.answers.push(response),
         }
         place.unwrap_or(self.answers.len() - 1)
     }

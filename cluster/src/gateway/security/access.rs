@@ -1,4 +1,4 @@
-//! The caller's credential, rights and quota.
+//! Authenticates callers, checks their permissions, and applies their quotas.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
 
-/// A token that is younger than this may come from metadata that this node does not have yet. The time includes the
-/// skew of clocks.
+/// If a client presents an unknown token that is at most this many seconds old, the node waits before rejecting it,
+/// because the token may not have reached this node's metadata yet. The value includes a margin for clock skew.
 const NEW_TOKEN_SECONDS: u64 = 10;
-/// How long a request waits for such a token.
+/// How long a request waits for a newly created token to reach this node's metadata.
 const NEW_TOKEN_WAIT: Duration = Duration::from_secs(1);
-/// The wall clock can jump, so a wait for the end of a credential looks at it again after this time.
+/// The wall clock can jump, so a wait for a credential's expiry checks the clock again at this interval.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Gateway {
-    /// The gateway of a caller whose credential was verified. `host` is its address.
+    /// Returns a gateway that acts with the permissions of an authenticated caller. `host` is the caller's IP address.
     pub fn on_behalf_of(&self, identity: Identity, host: IpAddr) -> Self {
         Self { broker: self.broker.clone(), caller: self.broker.caller(identity, Some(host)), request: None }
     }
@@ -42,7 +42,7 @@ impl Gateway {
         self.caller.identity()
     }
 
-    /// The caller's address, unless it is trusted.
+    /// The caller's IP address; `None` for a caller that skips permission checks, such as the node itself.
     pub fn host(&self) -> Option<IpAddr> {
         self.caller.host
     }
@@ -52,36 +52,38 @@ impl Gateway {
         self.caller.is_trusted
     }
 
-    /// Gives this gateway and its clones the credential of `other`.
+    /// Re-authenticates: replaces the credential of this gateway and its clones with the credential of `other`.
     ///
     /// # Errors
     /// [`AccessError`] if that credential is not valid or belongs to another principal. Nothing was changed.
     pub fn renew(&self, other: &Self) -> Result<(), Error> {
         other.check_credential()?;
         if other.caller() != self.caller() {
-            return Err(
-                AccessError::forbidden(format!("the new credential must belong to {} too", self.caller())).into()
-            );
+            return Err(AccessError::forbidden(format!(
+                "to re-authenticate, the new credential must belong to {} too",
+                self.caller()
+            ))
+            .into());
         }
         self.check_same_record_rules(other)?;
         self.caller.renew(other.identity());
         Ok(())
     }
 
-    /// Finds the identity of an API key or a token.
+    /// Verifies an API key or a token, and returns its identity.
     ///
     /// # Errors
-    /// [`CredentialFault::Invalid`], also for a ticket.
+    /// [`CredentialFault::Invalid`], also if the secret is a ticket (a credential for one URL path).
     pub async fn verify_token(&self, secret: &TokenSecret) -> Result<Identity, Error> {
         let token = self.find_token(secret).await.filter(|token| token.kind.path().is_none());
         Ok(Identity::of_token(&token.ok_or(CredentialFault::Invalid)?))
     }
 
-    /// Returns the identity that has made a ticket for `path`. Unless the ticket is reusable, only one use on any node
-    /// succeeds.
+    /// Verifies a ticket (a credential passed in a URL) for `path`, and returns its creator's identity. Unless the
+    /// ticket is reusable, it can be used only once in the whole cluster.
     ///
     /// # Errors
-    /// [`CredentialFault`], or the error of the quorum.
+    /// [`CredentialFault`], or a quorum error.
     pub async fn redeem_ticket(&self, secret: &TokenSecret, path: &str) -> Result<Identity, Error> {
         let ticket = self.find_token(secret).await.ok_or(CredentialFault::Invalid)?;
         match &ticket.kind {
@@ -95,7 +97,7 @@ impl Gateway {
         match self.broker.propose(Command::Accounts(Box::new(AccountChange::RevokeToken(ticket.id())))).await? {
             Ok(_) => Ok(Identity::of_token(&ticket)),
             Err(CommandRejection::Accounts(AccountRejection::TokenNotFound)) => Err(CredentialFault::Invalid.into()),
-            Err(rejection) => Err(Error::Internal(format!("the ticket was not used: {rejection}"))),
+            Err(rejection) => Err(Error::Internal(format!("the ticket could not be redeemed: {rejection}"))),
         }
     }
 
@@ -113,7 +115,7 @@ impl Gateway {
         find()
     }
 
-    /// Checks a password. An unknown user gets the same answer as a wrong password, after the same time.
+    /// Checks a password. An unknown user gets the same error as a wrong password, after the same time.
     ///
     /// # Errors
     /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`;
@@ -126,7 +128,8 @@ impl Gateway {
         Ok(identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?)
     }
 
-    /// What a client of SCRAM-SHA-256 needs to hash its password. The answer does not tell whether the user exists.
+    /// The parameters that a SCRAM-SHA-256 client needs to hash its password. They do not reveal whether the user
+    /// exists.
     pub fn scram_parameters(&self, name: &str) -> ScramParameters {
         let (_, password) = self.password_of(name);
         password.parameters()
@@ -146,12 +149,13 @@ impl Gateway {
         let (identity, password) = self.password_of(name);
         let guess = password.key_of_proof(signed, proof);
         let matches = password.has_key(&guess);
-        // The guess can be known as correct for another user.
+        // Check `matches` too, because the same guess may be cached as correct for another user.
         let is_correct = self.check_guess(name, host, guess, move || matches).await? && matches;
         Ok((identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?, password.sign(signed)))
     }
 
-    /// A user without a password gets one that nothing matches, with a salt that is the same on all nodes.
+    /// Returns a user's identity and password hash. A user without a password gets a dummy hash that nothing matches,
+    /// with the same salt on all nodes, so that logins do not reveal which users exist.
     fn password_of(&self, name: &str) -> (Option<Identity>, Password) {
         let salt = self.metadata().image.secret.map(|secret| secret.salt_of(name)).unwrap_or_default();
         let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
@@ -159,7 +163,7 @@ impl Gateway {
         (user.map(|user| Identity::of_user(&user)), password)
     }
 
-    /// Whether a guess is correct. Wrong ones are counted.
+    /// Whether a login attempt is correct. Failed attempts are counted.
     async fn check_guess(
         &self,
         name: &str,
@@ -186,13 +190,13 @@ impl Gateway {
                     }
                     matches
                 });
-                checked.await.ok_or(Error::Overloaded { what: "checks of passwords" })?
+                checked.await.ok_or(Error::Overloaded { what: "password checks" })?
             }
         };
         Ok(is_correct)
     }
 
-    /// The wrong passwords that this node still counts, the most failures first.
+    /// The recent failed logins that this node still tracks, with the highest counts first.
     ///
     /// # Errors
     /// [`AccessError`] without `describe` on the cluster.
@@ -211,7 +215,7 @@ impl Gateway {
         self.broker.accounts()
     }
 
-    /// `trusted` is the result for a trusted caller.
+    /// Calls `then` with the caller's permissions. If the caller skips permission checks, returns `trusted` instead.
     fn permissions_of<T>(
         &self,
         trusted: T,
@@ -224,13 +228,15 @@ impl Gateway {
         self.caller.with_permissions(context, |permissions| then(permissions, context))
     }
 
+    /// Checks that the caller's credential is still valid.
+    ///
     /// # Errors
     /// [`AccessError::Unauthenticated`] if the caller's credential has expired or was revoked.
     pub fn check_credential(&self) -> Result<(), Error> {
         Ok(self.permissions_of((), |_, _| ())?)
     }
 
-    /// Whether no ACL applies to the caller. A scope still does.
+    /// Whether the caller is exempt from ACLs. The scope of its token, if any, still restricts it.
     pub fn is_super_user(&self) -> bool {
         self.permissions_of(true, |permissions, _| permissions.is_super()).unwrap_or(false)
     }
@@ -240,8 +246,7 @@ impl Gateway {
         self.permissions_of(true, |permissions, _| permissions.may(operation, resource)).unwrap_or(false)
     }
 
-    /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and
-    /// users.
+    /// Whether the caller may see cluster-wide statistics, which cover all topics, groups and users.
     pub(crate) fn sees_cluster(&self) -> bool {
         self.may(Operation::Describe, Resource::CLUSTER)
     }
@@ -250,11 +255,13 @@ impl Gateway {
         self.may(Operation::Describe, Resource::group(group.as_str()))
     }
 
-    /// Whether the caller may know of a topic with this name.
+    /// Whether the caller may describe a topic with this name.
     pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, Resource::topic(name))
     }
 
+    /// Checks that the caller has permission for `operation` on `resource`.
+    ///
     /// # Errors
     /// [`AccessError`] unless the caller may do the operation now.
     pub fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Error> {
@@ -274,18 +281,18 @@ impl Gateway {
 
     fn lacks(&self, operation: Operation, resource_type: ResourceType, what: &str, name: Option<String>) -> Error {
         let who = if self.identity().scope.is_some() { "this token of " } else { "" };
-        let detail = format!("{who}{} lacks the right '{}' on {what}", self.caller(), operation.as_str());
+        let detail = format!("{who}{} lacks the permission '{}' on {what}", self.caller(), operation.as_str());
         let refusal = AccessError::Forbidden { detail, permission: Some((operation, resource_type)), name };
         self.caller.refusal.lock().insert(refusal).clone().into()
     }
 
-    /// The last right that the caller has lacked since the previous call. A protocol whose responses have an error for
-    /// each part takes it for the audit.
+    /// Returns and clears the latest permission denial. Protocols that report errors per item use it for the audit
+    /// event.
     pub fn take_refusal(&self) -> Option<Error> {
         if self.is_trusted() { None } else { self.caller.refusal.lock().take().map(Error::from) }
     }
 
-    /// Checks the right to read topics.
+    /// Checks the permission to read topics.
     ///
     /// # Errors
     /// As [`Gateway::authorize`].
@@ -293,8 +300,8 @@ impl Gateway {
         topics.into_iter().try_for_each(|topic| self.authorize(Operation::Read, Resource::topic(topic)))
     }
 
-    /// Checks the right to read a group and the topics of a member. The caller has not given their names, so the error
-    /// has none.
+    /// Checks the permission to read a group and a member's topics. The error does not name the topics, because the
+    /// caller did not supply their names.
     ///
     /// # Errors
     /// As [`Gateway::authorize`].
@@ -311,8 +318,8 @@ impl Gateway {
         Err(self.lacks(Operation::Read, ResourceType::Topic, "a topic of the member", None))
     }
 
-    /// Checks a pattern, and the right to read every topic that it can match, now or later. The coordinator matches
-    /// patterns without a caller.
+    /// Validates a pattern, and checks the permission to read every topic that it could ever match. The coordinator
+    /// matches patterns later, without checking permissions.
     pub(crate) async fn authorize_pattern(&self, pattern: String) -> Result<(), Error> {
         // Compiling a pattern can take long.
         let read = move || {
@@ -346,7 +353,8 @@ impl Gateway {
         }
     }
 
-    /// Counts a request in the caller's quotas. With `holds`, it is in flight until the result is dropped.
+    /// Counts a request against the caller's quotas. If `holds` is set, it counts as in flight until the result is
+    /// dropped.
     ///
     /// # Errors
     /// [`AccessError::QuotaExceeded`], [`AccessError::Unauthenticated`].
@@ -356,18 +364,18 @@ impl Gateway {
         })??)
     }
 
-    /// Counts something that was admitted before as in flight again, until the result is dropped.
+    /// Counts an already admitted request against the caller's in-flight quota again, until the result is dropped.
     pub fn count_in_flight(&self) -> InFlight {
         self.permissions_of(InFlight::default(), |permissions, _| permissions.count_in_flight()).unwrap_or_default()
     }
 
-    /// Counts bytes in the caller's quotas. Returns how long a stream has to pause.
+    /// Charges bytes to the caller's throughput quotas. Returns how long a stream must pause to stay within them.
     pub fn charge(&self, direction: Direction, bytes: u64) -> Duration {
         self.permissions_of(Duration::ZERO, |permissions, context| permissions.charge(context.clock, direction, bytes))
             .unwrap_or_default()
     }
 
-    /// The bytes that the caller's quotas allow in `time`, which counts in whole seconds.
+    /// The number of bytes that the caller's quotas allow in `time`. Fractions of a second are ignored.
     pub fn bytes_within(&self, direction: Direction, time: Duration) -> usize {
         self.permissions_of(usize::MAX, |permissions, _| permissions.bytes_within(direction, time)).unwrap_or_default()
     }
@@ -378,13 +386,13 @@ impl Gateway {
         Some(Duration::from_millis(u64::try_from(left).unwrap_or(0)))
     }
 
-    /// Whether the accounts still have this revision.
+    /// Whether the accounts (users, ACLs and quotas) are unchanged since `revision` was obtained.
     pub fn has_revision(&self, revision: &Revision) -> bool {
         self.broker.fetch_context().metadata.borrow().image.accounts.revision.is(revision)
     }
 
-    /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's
-    /// credential may have expired.
+    /// Lets a long-running request notice that it must check permissions again. Returns the current revision of the
+    /// accounts, and a future that completes soon after they change or when the caller's credential may have expired.
     pub fn until_permissions_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
         let mut changes = self.broker.changes().permissions.subscribe();
         let left = self.time_left();

@@ -1,7 +1,7 @@
-//! Reading and changing users, tokens, ACLs and quotas.
+//! Reads and changes users, tokens, ACLs and quotas.
 //!
-//! A change is in the synced Raft log of a majority when its call returns. After an error of the quorum it may still be
-//! applied; a token whose secret nobody has received then stays until it expires or is revoked.
+//! When a change returns, it is synced to the Raft log on a majority of the voters. After a quorum error it may still
+//! be applied; a token whose secret nobody received then remains until it expires or is revoked.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,40 +23,41 @@ use super::revocation::Revoked;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 
-/// The time for using a ticket.
+/// How long a single-use ticket (a credential passed in a URL) is valid.
 const TICKET_LIFETIME: Duration = Duration::from_secs(30);
-/// A JWT or a certificate cannot be revoked, so its reusable ticket lasts no longer than a token that it mints.
+/// The maximum lifetime of a reusable ticket created with a JWT or certificate. Those credentials cannot be revoked, so
+/// the ticket gets the same limit as a token minted with them.
 const UNREVOKED_TICKET_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
-/// What a new key or token may do.
+/// The properties of a new API key or token.
 #[derive(Debug, Clone, Default)]
 pub struct NewToken {
-    /// A label for people.
+    /// A human-readable name for the token.
     pub name: Option<String>,
-    /// How long it is valid; `None` for as long as possible.
+    /// How long the token is valid; `None` for the longest lifetime allowed.
     pub lifetime: Option<Duration>,
-    /// What it is limited to; `None` for all that is possible.
+    /// The token's scope; `None` for the widest scope allowed.
     pub scope: Option<Scope>,
-    /// Its limits.
+    /// The token's rate limits.
     pub rate: Rate,
-    /// Whether it may mint tokens. By default it may unless it has a scope.
+    /// Whether the token may create (mint) further tokens. By default, only a token without a scope may.
     pub can_mint: Option<bool>,
 }
 
-/// A ticket for any number of requests to one path.
+/// A credential that is passed in a URL and authenticates any number of requests to one path.
 #[derive(Debug, Clone)]
 pub struct ReusableTicket {
-    /// What the URL carries.
+    /// The secret to put into the URL.
     pub secret: TokenSecret,
-    /// The end of the credential that has made it.
+    /// When the ticket expires, which is no later than the credential that created it.
     pub expires_at: Timestamp,
-    /// Whether this call has made it.
+    /// Whether the ticket was newly created rather than reused.
     pub is_new: bool,
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("no random bytes: {error}")))?;
+    getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("cannot get random bytes: {error}")))?;
     Ok(bytes)
 }
 
@@ -82,7 +83,8 @@ impl NewToken {
         }
     }
 
-    /// A token that can do no more than `origin`, and ends no later. The caller has checked the scope.
+    /// Builds a token that has no more permissions than `origin` and expires no later. The caller has checked the
+    /// scope.
     fn minted_by(self, origin: &Identity, secret: &TokenSecret, now: Timestamp) -> Token {
         let own = Self { scope: self.scope.or_else(|| origin.scope.clone()), ..self }.key(
             origin.principal.clone(),
@@ -102,7 +104,8 @@ impl NewToken {
 }
 
 impl Gateway {
-    /// All accounts. They contain hashes of secrets, which are not public.
+    /// Returns all users, tokens, ACLs and quotas. The result contains hashes of secrets, which must not be shown to
+    /// clients.
     ///
     /// # Errors
     /// [`AccessError`] without `describe` on the cluster.
@@ -111,17 +114,17 @@ impl Gateway {
         Ok(self.accounts())
     }
 
-    /// Whether any user has a password. Every caller may know that.
+    /// Whether any user has a password. This query needs no permission.
     pub fn has_passwords(&self) -> bool {
         self.accounts().users(None).any(|user| user.password.is_some())
     }
 
-    /// All groups of the caller.
+    /// The user groups (`Group:` principals) to which the caller belongs.
     pub fn groups_of_caller(&self) -> Vec<Principal> {
         self.identity().all_groups(&self.accounts()).cloned().collect()
     }
 
-    /// Checks the right to change accounts. A token with a scope could otherwise make a key without one.
+    /// Checks the permission to change accounts. Scoped tokens are rejected, because they could create an unscoped key.
     ///
     /// # Errors
     /// [`AccessError`].
@@ -129,7 +132,7 @@ impl Gateway {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         match self.identity().scope {
             Some(_) => {
-                Err(AccessError::forbidden("a token with a scope cannot change users, keys, ACLs or quotas").into())
+                Err(AccessError::forbidden("this administrative operation needs a credential without a scope").into())
             }
             None => Ok(()),
         }
@@ -159,7 +162,7 @@ impl Gateway {
     /// Creates or changes a user; `None` keeps a field. Returns the user, and whether it is new.
     ///
     /// # Errors
-    /// [`AccessError`], [`Error::Invalid`] for too many users, [`Error::Overloaded`], or the error of the quorum.
+    /// [`AccessError`], [`Error::Invalid`] for too many users, [`Error::Overloaded`], or a quorum error.
     pub async fn put_user(
         &self,
         principal: Principal,
@@ -173,7 +176,7 @@ impl Gateway {
             Some(text) => {
                 let hashed =
                     self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
-                Some(hashed.await.ok_or(Error::Overloaded { what: "checks of passwords" })?)
+                Some(hashed.await.ok_or(Error::Overloaded { what: "password checks" })?)
             }
             None => None,
         };
@@ -190,13 +193,13 @@ impl Gateway {
     /// Deletes a user with its tokens, ACLs and quota.
     ///
     /// # Errors
-    /// [`AccessError`], or the error of the quorum.
+    /// [`AccessError`], or a quorum error.
     pub async fn delete_user(&self, principal: Principal) -> Result<Revoked, Error> {
         self.authorize_administrator()?;
         self.revoke(AccountChange::DeleteUser(principal)).await
     }
 
-    /// Makes a new secret.
+    /// Generates a random secret for a new API key or token.
     ///
     /// # Errors
     /// [`Error::Internal`] if the system has no random bytes.
@@ -204,11 +207,11 @@ impl Gateway {
         Ok(TokenSecret::new(self.now(), random()?))
     }
 
-    /// Makes `secret` a key of [`Principal::ADMIN`], and creates that user if it is missing. With `is_first`, nothing
-    /// is changed if the user exists. Returns whether `secret` is a key now.
+    /// Registers `secret` as an API key of [`Principal::ADMIN`], and creates that user if it is missing. With
+    /// `is_first`, nothing is changed if the user exists. Returns whether `secret` is now a valid key.
     ///
     /// # Errors
-    /// [`AccessError`], [`Error::ClusterChangeRefused`] if the cluster version is too low, or the error of the quorum.
+    /// [`AccessError`], [`Error::ClusterChangeRefused`] if the cluster version is too low, or a quorum error.
     pub async fn create_admin(&self, secret: &TokenSecret, is_first: bool) -> Result<bool, Error> {
         self.authorize_administrator()?;
         let key = NewToken { name: Some("admin.token".to_owned()), ..NewToken::default() }.key(
@@ -217,8 +220,7 @@ impl Gateway {
             self.now(),
         );
 
-        // The first key of a cluster has no event. That would create the audit topic while the cluster is being
-        // founded.
+        // A cluster's first key is not audited, because that would create the audit topic during bootstrap.
         let is_bootstrap = is_first && self.broker.topic(AUDIT_TOPIC).is_err();
         let id = key.id().to_string();
         let fields = serde_json::json!({"operation": "createAdmin", "outcome": "ok", "principal": self.caller(), "created_token_id": id});
@@ -234,40 +236,40 @@ impl Gateway {
     /// Makes an API key for a user.
     ///
     /// # Errors
-    /// [`AccessError`], or the error of the quorum.
+    /// [`AccessError`], or a quorum error.
     pub async fn create_key(&self, user: Principal, new: NewToken) -> Result<(Token, TokenSecret), Error> {
         self.authorize_administrator()?;
         let secret = self.new_secret()?;
         self.store_token(new.key(user, &secret, self.now()), secret).await
     }
 
-    /// Mints a token with some or all of the caller's rights. It ends no later than the caller's credential.
+    /// Mints a token with some or all of the caller's permissions. It expires no later than the caller's credential.
     ///
     /// # Errors
-    /// [`AccessError`], also for a wider scope than the caller's; [`Error::Invalid`] for too many tokens; the error of
-    /// the quorum.
+    /// [`AccessError`], also for a wider scope than the caller's; [`Error::Invalid`] for too many tokens; a quorum
+    /// error.
     pub async fn create_token(&self, new: NewToken) -> Result<(Token, TokenSecret), Error> {
         self.check_credential()?;
         let origin = self.identity();
         let secret = self.new_secret()?;
         if !origin.can_mint {
-            return Err(AccessError::forbidden("this token cannot mint tokens: it was made without can_mint").into());
+            return Err(AccessError::forbidden("this token cannot mint tokens: it was created without can_mint").into());
         }
         if let Some(field) =
             origin.scope.as_ref().zip(new.scope.as_ref()).and_then(|(own, wanted)| own.exceeded_by(wanted))
         {
             return Err(AccessError::forbidden(format!(
-                "a token mints only a subset of itself, and scope.{field} allows more"
+                "a token cannot mint a token with a wider scope than its own; narrow scope.{field}"
             ))
             .into());
         }
         self.store_token(new.minted_by(&origin, &secret, self.now()), secret).await
     }
 
-    /// Makes a ticket that stands for the caller in one request to `path`. Returns the latest time for that request.
+    /// Creates a ticket that authenticates one request to `path` as the caller. Also returns its expiry time.
     ///
     /// # Errors
-    /// [`AccessError`], [`Error::Invalid`] for too many tickets, or the error of the quorum.
+    /// [`AccessError`], [`Error::Invalid`] for too many tickets, or a quorum error.
     pub async fn create_ticket(&self, path: String) -> Result<(Timestamp, TokenSecret), Error> {
         self.check_credential()?;
         let secret = self.new_secret()?;
@@ -275,7 +277,7 @@ impl Gateway {
         let token = NewToken { can_mint: Some(false), ..NewToken::default() }.minted_by(&self.identity(), &secret, now);
         let redeem_by = token.expires_at.into_iter().fold(later(now, TICKET_LIFETIME), Timestamp::min);
 
-        // Such a ticket is one request, and has no audit event.
+        // A single-use ticket stands for just one request, so its creation is not audited.
         let unaudited = Self { request: None, ..self.clone() };
         Ok((
             redeem_by,
@@ -283,13 +285,14 @@ impl Gateway {
         ))
     }
 
-    /// Makes a ticket that stands for the caller in all requests to `path`, until the caller's credential ends.
+    /// Creates a ticket (a credential passed in a URL) that authenticates any number of requests to `path`, until the
+    /// caller's credential expires.
     ///
-    /// A token that may not mint has few tickets, and its page may be loaded often. So if `presented` is its secret, it
-    /// gets its earlier ticket for the path again.
+    /// A token without `can_mint` can have only a few tickets, which a frequently reloaded web page would use up. If
+    /// `presented` is such a token's secret, its existing ticket for the path is therefore returned again.
     ///
     /// # Errors
-    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end.
+    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential that never expires.
     pub async fn create_reusable_ticket(
         &self,
         path: String,
@@ -301,7 +304,8 @@ impl Gateway {
             return Err(violation(
                 "/reusable",
                 "endless",
-                "this credential never ends; mint a token, and ask for the ticket with that".to_owned(),
+                "a reusable ticket requires a credential that expires; mint a token and request the ticket with it"
+                    .to_owned(),
             ));
         };
 
@@ -342,15 +346,15 @@ impl Gateway {
         Ok((token, secret))
     }
 
-    /// Whether a token is the caller's: any of its principal, or with a scope its own token and those that this has
-    /// minted.
+    /// Whether the caller owns a token. An unscoped caller owns all of its principal's tokens; a scoped caller owns
+    /// only its own token and the tokens minted from it.
     fn owns(&self, accounts: &Accounts, identity: &Identity, token: &Token) -> bool {
         let is_descendant = || accounts.lineage(Some(token.id())).any(|it| Some(it.id()) == identity.token);
         token.principal == *self.caller() && (identity.scope.is_none() || is_descendant())
     }
 
-    /// At most `limit` keys and tokens after `after` that have not expired, by id: the caller's, or all with `describe`
-    /// on the cluster.
+    /// Lists up to `limit` unexpired keys and tokens with ids after `after`. Only the caller's own are listed, unless
+    /// it has `describe` on the cluster.
     ///
     /// # Errors
     /// [`AccessError::Unauthenticated`].
@@ -381,10 +385,10 @@ impl Gateway {
             .collect())
     }
 
-    /// Revokes a token of the caller, or as an administrator any token, and all that it has minted.
+    /// Revokes a token and all tokens minted from it. Only an administrator may revoke another user's token.
     ///
     /// # Errors
-    /// [`AccessError::TokenNotFound`], also for a token of somebody else; the error of the quorum.
+    /// [`AccessError::TokenNotFound`], also for a token of somebody else; a quorum error.
     pub async fn revoke_token(&self, id: TokenId) -> Result<Revoked, Error> {
         self.check_credential()?;
         let accounts = self.accounts();
@@ -395,11 +399,11 @@ impl Gateway {
         self.revoke(AccountChange::RevokeToken(id)).await
     }
 
-    /// Removes and adds ACLs, all or none. Returns those that were added and those that were removed, as far as this
-    /// node knew the others.
+    /// Removes and adds ACLs atomically. Returns the ACLs that were actually added and removed, judged by this node's
+    /// metadata before the change.
     ///
     /// # Errors
-    /// [`AccessError`], [`Error::Invalid`] for too many ACLs, or the error of the quorum.
+    /// [`AccessError`], [`Error::Invalid`] for too many ACLs, or a quorum error.
     pub async fn alter_acls(&self, mut add: Vec<Acl>, mut remove: Vec<Acl>) -> Result<(Vec<Acl>, Vec<Acl>), Error> {
         self.authorize_administrator()?;
         for acls in [&mut add, &mut remove] {
@@ -433,7 +437,7 @@ impl Gateway {
     /// Sets the quota of a user, or the default with [`Principal::ANY_USER`]. An empty rate removes it.
     ///
     /// # Errors
-    /// [`AccessError`], [`Error::Invalid`] for too many quotas, or the error of the quorum.
+    /// [`AccessError`], [`Error::Invalid`] for too many quotas, or a quorum error.
     pub async fn set_quota(&self, principal: Principal, rate: Rate) -> Result<(), Error> {
         self.authorize_administrator()?;
         self.change_accounts(AccountChange::SetQuota(principal, rate)).await

@@ -1,7 +1,7 @@
-//! Writes the audit topic.
+//! Writes events to the audit topic.
 //!
-//! An event is queued when its request has its response. A crash, or a topic that cannot be written for long, loses
-//! queued events. Changes of the accounts therefore take the way through the [outbox](super::audit_outbox).
+//! An event is queued in memory once its request has a response. Queued events are lost in a crash, or if the topic
+//! stays unwritable for long. Account changes therefore go through the durable [outbox](super::audit_outbox) instead.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use crate::gateway::{Gateway, PendingProduce, ProduceError};
 
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// After so many attempts, events are dropped.
+/// The number of write attempts after which events are dropped.
 const ATTEMPTS_MAX: usize = 60;
 /// How long queued events can delay the node's stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Each partition keeps 90 days, and at most 1 GiB.
+/// The audit topic's configs. Each partition retains events for 90 days, up to 1 GiB.
 const CONFIG: [(&str, &str); 6] = [
     ("durability", "fsync"),
     ("cleanup.policy", "delete"),
@@ -50,7 +50,7 @@ struct Event<E> {
 }
 
 impl Gateway {
-    /// Queues the event of a request for the audit topic. A refusal also counts in the metrics.
+    /// Queues a request's event for the audit topic. A denied request is also counted in the metrics.
     pub fn audit(&self, kind: AuditKind, call: &AuditedCall<'_>) {
         if let Some(error) = call.error.filter(|_| kind == AuditKind::Refusal) {
             metrics::counter!("tidegate_access_refusals_total", "code" => error.code.as_str()).increment(1);
@@ -61,7 +61,8 @@ impl Gateway {
         self.broker.audit_queue().push(kind, &source, self.broker.fetch_context().clock.monotonic(), encode);
     }
 
-    /// Writes events until `stop` completes, and then those that are left in the queue. The caller must be the node.
+    /// Writes queued events to the audit topic until `stop` completes, and then flushes the remaining events. Must be
+    /// called on the node's own gateway.
     pub fn write_audit(self, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::select! {
@@ -123,12 +124,12 @@ impl Gateway {
         serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned())
     }
 
-    /// Finds or creates the topic.
+    /// Returns the audit topic, creating it if it is missing.
     pub(super) async fn audit_topic(&self) -> Result<Arc<Topic>, Error> {
         self.internal_topic(InternalTopic { name: AUDIT_TOPIC, partitions: 3, config: &CONFIG }).await
     }
 
-    /// Begins a write with the idempotency key `key`.
+    /// Starts writing events to the audit topic. The idempotency key `key` makes a retry safe.
     pub(super) fn submit_events(
         &self,
         topic: &Arc<Topic>,

@@ -1,4 +1,5 @@
-//! Puts the events of changes of the accounts into the outbox, and moves them from there to the audit topic.
+//! Audits account changes reliably. Each event is stored together with its change in an outbox in the metadata, and
+//! is moved from there to the audit topic.
 //!
 //! ```text
 //!   AuditedAccounts ─ response ─ the leader of the event's partition appends it ─ acknowledged ─ AuditWritten
@@ -21,22 +22,23 @@ use uuid::Uuid;
 use super::audit::{RETRY_PAUSE, WRITE_TIMEOUT};
 use crate::gateway::Gateway;
 
-/// A round ends after so many events or bytes. Both are below the limits of a partition's queue.
+/// The maximum number of events moved to the audit topic at a time, chosen to fit into a partition's append queue.
 const ROUND_EVENTS: usize = 500;
 const ROUND_BYTES: usize = 4 << 20;
-/// The pause after a round. The events that arrive meanwhile share one command for their removal.
+/// The pause between writes to the audit topic. It batches events, so that one metadata command removes many from the
+/// outbox.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
 impl Gateway {
-    /// The caller's gateway for one request. Each change of the accounts that it makes is stored together with an audit
-    /// event.
+    /// Returns a gateway for one request, which stores an audit event together with every account change.
     #[must_use]
     pub fn for_request(&self, request: Arc<AuditedRequest>) -> Self {
         Self { request: Some(request), ..self.clone() }
     }
 
-    /// Proposes a change with the event of the request. If the outbox is full, the change is made without it, because
-    /// it may be the one that repairs the audit topic.
+    /// Proposes an account change together with its audit event, which is kept in the metadata (the outbox) until it is
+    /// written to the audit topic. If the outbox is full, the change is made without the event, because the change may
+    /// be needed to repair the audit topic.
     pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
         let change = Box::new(change);
         if let Some(request) = &self.request {
@@ -63,7 +65,8 @@ impl Gateway {
         metrics::gauge!("tidegate_audit_outbox_events").set(u32::try_from(events).unwrap_or(u32::MAX));
     }
 
-    /// Writes the events of one kind whenever this node leads their partition, until the metadata ends.
+    /// Moves the audit events of one kind from the metadata to the audit topic whenever this node leads their
+    /// partition. Runs until the metadata quorum stops.
     pub(super) async fn empty_outbox(&self, kind: AuditKind) {
         let mut metadata = self.broker.fetch_context().metadata.clone();
         let mut has_failed = false;
@@ -71,26 +74,28 @@ impl Gateway {
         while metadata.wait_for(|now| self.has_outbox_work(&now.image, kind)).await.is_ok() {
             let failure = self.write_round(kind).await.err();
             if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
-                tracing::warn!(%error, "the audit topic cannot be written; changes of the accounts wait in the metadata");
+                tracing::warn!(%error, "the audit topic cannot be written; account events are kept in the metadata");
             }
             has_failed = failure.is_some();
             sleep(if has_failed { RETRY_PAUSE } else { ROUND_PAUSE }).await;
         }
     }
 
-    /// Any node creates the topic. Only the leader of a partition writes to it.
+    /// Whether audit events of this kind are waiting and this node must act, because it leads their partition or the
+    /// audit topic has yet to be created.
     fn has_outbox_work(&self, image: &MetadataImage, kind: AuditKind) -> bool {
         let partition = || image.topic(AUDIT_TOPIC)?.partition(PartitionIndex::new(kind as u32));
         image.audit_outbox.count(kind) > 0
             && partition().is_none_or(|state| state.leader == Some(self.broker.config().node_id))
     }
 
-    /// Creates the topic if it is missing. Otherwise writes the oldest events, and removes them from the outbox.
+    /// Writes the oldest audit events that wait in the metadata to the audit topic, and removes them from the metadata.
+    /// If the audit topic is missing, only creates it.
     async fn write_round(&self, kind: AuditKind) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let image = self.metadata().image;
         let Some(topic) = image.topic(AUDIT_TOPIC) else { return Ok(self.audit_topic().await.map(drop)?) };
 
-        // Each event is an append with its own key, because the next leader may divide the events into other rounds.
+        // Each event has its own append and idempotency key, because the next leader may group events differently.
         let mut appends = Vec::new();
         let mut bytes = 0;
         let mut through = 0;

@@ -1,4 +1,4 @@
-//! Callers: their credentials, rights, accounts and shares, and the audit topic.
+//! Security operations: authentication, permissions, accounts, per-user limits, and the audit topic.
 
 mod access;
 pub(super) mod accounts;

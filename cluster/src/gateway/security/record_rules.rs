@@ -1,11 +1,11 @@
-//! Tokens whose scope has rules for single records.
+//! Enforces token scopes that restrict which individual records a caller may write or read.
 //!
 //! | rule | is applied by | is refused by |
 //! |---|---|---|
-//! | `writes` | each produce of records | stored batches, numbered records |
-//! | `filter` | each reader that unpacks records; a queue with the same filter | stored batches, other queues |
+//! | `writes` | each produce of records | stored batches, records with sequence numbers |
+//! | `filter` | each reader that decodes records; a queue with the same filter | stored batches, other queues |
 //!
-//! Neither may set up a queue, because the node writes its dead letters and pushes its records without the token.
+//! A token with either rule may not set up a queue, because the node writes dead letters and pushes records without it.
 
 use std::sync::Arc;
 
@@ -17,19 +17,20 @@ use crate::gateway::Gateway;
 use crate::peer::message::json;
 
 impl Gateway {
-    /// The caller's identity, if its scope has a rule for records.
+    /// The caller's identity, if its token restricts individual records with `scope.writes` or `scope.filter`.
     pub(in crate::gateway) fn bound_identity(&self) -> Option<Arc<Identity>> {
         let identity = (!self.is_trusted()).then(|| self.identity())?;
         identity.scope.as_ref().is_some_and(Scope::binds_records).then_some(identity)
     }
 
-    /// The CEL expression that must be true for each record that the caller gets. The gateway returns stored batches,
-    /// so the protocol applies it.
+    /// The token's `scope.filter`: a CEL expression that every record sent to the caller must satisfy. The protocol
+    /// layer must apply it, because the gateway returns batches undecoded.
     pub fn read_filter(&self) -> Option<String> {
         self.bound_identity()?.scope.as_ref()?.filter.clone()
     }
 
-    /// Refuses a token with a rule for records. `what` is something to which the node cannot apply the rule.
+    /// Rejects a token with `scope.writes` or `scope.filter`, for an operation that cannot enforce these per-record
+    /// rules. `what` names the operation in the error.
     ///
     /// # Errors
     /// [`AccessError`].
@@ -38,16 +39,21 @@ impl Gateway {
         self.bound_identity().map_or(Ok(()), |_| Err(refusal().into()))
     }
 
-    /// The subscriptions and requests of a connection keep the rules with which they have begun.
+    /// Checks that a renewed credential has the same `scope.writes` and `scope.filter`, because running subscriptions
+    /// and requests keep the rules that they started with.
     pub(super) fn check_same_record_rules(&self, other: &Self) -> Result<(), Error> {
         if self.record_rules() == other.record_rules() {
             return Ok(());
         }
-        Err(AccessError::forbidden("the new credential must have the same scope.writes and scope.filter").into())
+        Err(AccessError::forbidden(
+            "to re-authenticate, the new credential must have the same scope.writes and scope.filter",
+        )
+        .into())
     }
 
-    /// An idempotency key or a producer name of the caller. Each scope has its own, so that a page can neither probe
-    /// nor use up those of its backend. A renewed token with the same scope keeps them.
+    /// Puts an idempotency key or producer name into a namespace for the token's scope, so that a browser with a scoped
+    /// token can neither detect nor use up the keys of the backend that issued it. A renewed token with the same scope
+    /// gets the same namespace.
     pub(in crate::gateway) fn own_key(&self, key: &str) -> String {
         match &self.identity().scope {
             Some(scope) => format!("{key}\0{}", String::from_utf8_lossy(&json(scope))),
@@ -59,8 +65,8 @@ impl Gateway {
         !self.is_trusted() && self.identity().scope.is_some()
     }
 
-    /// Refuses a token with a scope unless `rule` says how the operation treats one. Each front end calls this for each
-    /// request, so that a new operation is closed to such tokens until somebody has thought about them.
+    /// Rejects a scoped token unless `rule` defines how the operation treats scopes. Every protocol calls this for
+    /// every request, so a new operation denies scoped tokens by default.
     ///
     /// # Errors
     /// [`Error::Access`].

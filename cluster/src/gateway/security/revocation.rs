@@ -1,4 +1,4 @@
-//! What ends together with a credential.
+//! Revokes credentials, and reports the queues and transactions that stop as a result.
 
 use std::time::Duration;
 
@@ -10,15 +10,16 @@ use tokio::time::timeout;
 
 use crate::gateway::Gateway;
 
-/// A coordinator that does not answer must not delay a revocation for long.
+/// How long a revocation waits for the list of affected transactions, so that an unresponsive coordinator cannot block
+/// it.
 const LIST_WAIT: Duration = Duration::from_millis(500);
 
-/// What a revocation has stopped.
+/// The queues and transactions that a revocation has stopped.
 #[derive(Debug, Clone)]
 pub struct Revoked {
-    /// The queues whose pushes and dead letters have stopped.
+    /// The queues that stopped pushing records and writing dead letters, because they used a revoked credential.
     pub queues: Vec<GroupId>,
-    /// The open transactions that are aborted; `None` if a coordinator has not answered in time.
+    /// The open transactions that are aborted; `None` if a coordinator has not responded in time.
     pub transactions: Option<Vec<TransactionId>>,
 }
 
@@ -31,7 +32,8 @@ impl Gateway {
         })
     }
 
-    /// Makes a change that revokes credentials.
+    /// Applies an account change that revokes credentials, and returns the queues and transactions that stop as a
+    /// result.
     pub(super) async fn revoke(&self, change: AccountChange) -> Result<Revoked, Error> {
         let list = Call::List { access: Access { caller: None, scope: None, credential: None, reaches_all: true } };
         let replies = timeout(LIST_WAIT, self.ask_all_coordinators(list)).await.ok().and_then(Result::ok);

@@ -1,4 +1,4 @@
-//! What each owner holds of each pool.
+//! Reports how much of each limited resource each user holds, compared with the per-user limit.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +12,14 @@ use crate::gateway::Gateway;
 use crate::limits::LimitKind;
 use crate::replica_manager::ReplicaCounts;
 
-/// What one owner holds of one pool.
+/// One user's usage of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Usage {
-    /// The owner.
     pub owner: Principal,
-    /// The name of the pool, which ends with its unit.
+    /// The name of the resource, which ends with its unit.
     pub resource: &'static str,
-    /// What the owner holds.
     pub used: usize,
-    /// What it may hold, while the others keep what they have.
+    /// The most that the owner may hold, given the other users' current usage.
     pub limit: usize,
 }
 
@@ -32,16 +30,17 @@ impl Usage {
 }
 
 impl Gateway {
-    /// The owner of the groups and topics that the caller creates; `None` if it is trusted.
+    /// The user recorded as the owner of groups and topics that the caller creates; `None` if the caller skips
+    /// permission checks.
     pub(crate) fn owner(&self) -> Option<Principal> {
         (!self.is_trusted()).then(|| self.caller().clone())
     }
 
-    /// What owners hold in the cluster and in the memory of this node. Those that are nearest to their limit come
-    /// first.
+    /// Returns each user's usage of cluster resources and of this node's memory, with the entries nearest to their
+    /// limit first.
     ///
     /// # Errors
-    /// [`Error::Access`] without `describe` on the cluster; else as [`Gateway::list_groups`].
+    /// [`Error::Access`] without `describe` on the cluster; otherwise as [`Gateway::list_groups`].
     pub async fn usage(&self) -> Result<Vec<Usage>, Error> {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
         let mut all = fullest(self.usage_of_groups().await?);
@@ -72,7 +71,7 @@ impl Gateway {
         Ok(all)
     }
 
-    /// What each owner holds of each coordinator.
+    /// How much of each group coordinator's limited capacity each user's groups occupy.
     async fn usage_of_groups(&self) -> Result<Vec<Usage>, Error> {
         let is_shared = self.owner().is_some();
         let mut all = Vec::new();
@@ -92,7 +91,7 @@ impl Gateway {
         Ok(all)
     }
 
-    /// What each owner holds of each coordinator of transactions.
+    /// How much of each transaction coordinator's limited capacity each user occupies.
     async fn usage_of_transactions(&self) -> Result<Vec<Usage>, Error> {
         let mut all = Vec::new();
         for reply in self.ask_all_coordinators(Call::Usage).await? {
@@ -103,7 +102,7 @@ impl Gateway {
         Ok(all)
     }
 
-    /// The replicas that each owner of topics has on each node.
+    /// The number of replicas that each user's topics have on each node.
     fn usage_of_replicas(&self) -> Vec<Usage> {
         let image = self.metadata().image;
         let mut all = Vec::new();
@@ -122,7 +121,7 @@ impl Gateway {
     }
 }
 
-/// For each owner, the usage that is nearest to its limit.
+/// Keeps one entry per user: the entry whose usage is closest to its limit.
 fn fullest(mut all: Vec<Usage>) -> Vec<Usage> {
     all.sort_by(|a, b| a.owner.cmp(&b.owner).then(b.fullness().total_cmp(&a.fullness())));
     all.dedup_by(|later, first| later.owner == first.owner);

@@ -1,5 +1,5 @@
-//! The numbers of each topic for the metrics. They are read when `/metrics` is requested, so that a deleted topic
-//! disappears at once.
+//! Per-topic statistics for the metrics. They are read when `/metrics` is requested, so that a deleted topic disappears
+//! immediately.
 
 pub(super) mod overview;
 mod sampling;
@@ -14,28 +14,25 @@ use super::Gateway;
 /// A topic's traffic and size on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicStats {
-    /// Its id.
     pub id: TopicId,
-    /// Its name.
     pub topic: TopicName,
     /// Records written since the node started.
     pub records_in: u64,
-    /// Bytes written since then, as they are stored.
+    /// Bytes written since the node started, in their stored size.
     pub bytes_in: u64,
-    /// Records sent to readers since then.
+    /// Records sent to readers since the node started.
     pub records_out: u64,
-    /// Bytes sent to readers since then, as they are stored.
+    /// Bytes sent to readers since the node started, in their stored size.
     pub bytes_out: u64,
-    /// Bytes of its segments.
+    /// The total size of the topic's segments on this node.
     pub size_bytes: u64,
-    /// Its open partitions, by index.
+    /// The topic's partitions that are open on this node, ordered by index.
     pub partitions: Vec<PartitionStats>,
 }
 
-/// The ends of a partition's log.
+/// The start and end offsets of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionStats {
-    /// The partition's index.
     pub partition: PartitionIndex,
     /// The earliest offset.
     pub log_start: Offset,

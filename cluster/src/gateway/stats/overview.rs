@@ -1,4 +1,4 @@
-//! Sizes, rates and lag of all topics, groups and nodes, for people who look at the cluster.
+//! Computes the overviews that operators see: the size, throughput and lag of all topics, groups and nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,37 +20,37 @@ use crate::gateway::Gateway;
 use crate::gateway::groups::lag::{GroupPositions, NextOffsets, STATS_TIMEOUT};
 use crate::node::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
 
-/// The numbers of a topic. Partitions that are not open count as empty.
+/// A topic's statistics. Partitions that are not open count as empty.
 #[derive(Debug, Clone)]
 pub struct TopicOverview {
-    /// The topic.
     pub topic: Arc<Topic>,
-    /// The offsets from the log start to the high watermark, in all partitions.
+    /// The number of offsets between the log start and the high watermark, summed over all partitions.
     pub offsets: u64,
-    /// Bytes of its segments.
+    /// The total size of the topic's segments.
     pub size_bytes: u64,
-    /// The partitions that take no writes.
+    /// The number of partitions that accept no writes.
     pub unwritable_partitions: u32,
-    /// The partitions with a replica that is not in sync.
+    /// The number of partitions with a replica that is not in sync.
     pub under_replicated_partitions: usize,
-    /// The mean of the last 30 s.
+    /// The mean throughput over the last 30 s.
     pub rates: Rates,
-    /// Its groups at the last sample, as far as the caller may describe them.
+    /// The consumer groups that were reading the topic when statistics were last sampled, limited to groups that the
+    /// caller may describe.
     pub readers: TopicReaders,
 }
 
-/// The numbers of a group.
+/// A group's statistics.
 #[derive(Debug, Clone)]
 pub struct GroupOverview {
-    /// Its name, state and members.
+    /// The group's name, state and members.
     pub summary: GroupSummary,
-    /// Its lag, and its mean rates of the last 30 s.
+    /// The group's lag, and its mean rates over the last 30 s.
     pub pace: GroupPace,
-    /// For how long it has had a lag without a commit.
+    /// How long the group has been lagging without committing an offset.
     pub stalled: Duration,
-    /// The partitions that the lag lacks, because they are not available.
+    /// The number of partitions that are missing from the lag because they are unavailable.
     pub unavailable_partitions: usize,
-    /// For each topic, the positions that have a lag.
+    /// For each topic, the group's next offsets in the partitions where it lags.
     positions: BTreeMap<TopicName, NextOffsets>,
 }
 
@@ -61,16 +61,16 @@ impl GroupOverview {
     }
 }
 
-/// The numbers of a node.
+/// A node's statistics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NodeOverview {
-    /// The partitions that it leads.
+    /// The number of partitions that the node leads.
     pub leaders: usize,
-    /// The partitions of which it has a replica.
+    /// The number of replicas on the node.
     pub replicas: usize,
-    /// Bytes of its segments; for another node, at the last sample.
+    /// The total size of the node's segments. For a remote node, this is the most recently sampled value.
     pub size_bytes: Option<u64>,
-    /// The disk of its data directory; `None` if the node has not reported it.
+    /// The space on the disk of the node's data directory; `None` if the node has not reported it.
     pub disk: Option<DiskSpace>,
 }
 
@@ -79,7 +79,7 @@ impl Gateway {
         self.group_positions(self.coordinators(), Instant::now() + STATS_TIMEOUT).await
     }
 
-    /// The numbers of the topics whose names `is_wanted` accepts, by name.
+    /// Returns statistics for the topics that `is_wanted` accepts, ordered by name.
     pub async fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
         let image = self.metadata().image;
         let readers = self.broker.rates().readers();
@@ -126,13 +126,14 @@ impl Gateway {
         })
     }
 
-    /// What the caller may know of the history of a group that has offsets in these topics.
+    /// Determines which of a group's lag and rate samples the caller may see, given the topics in which the group has
+    /// offsets.
     fn view_of(&self, group: &GroupId, topics: BTreeSet<&TopicName>) -> GroupView {
         let visible = topics.into_iter().filter_map(|name| Some(self.topic(name.as_str()).ok()?.id));
         GroupView { group: group.clone(), topics: (!self.sees_cluster()).then(|| visible.collect()) }
     }
 
-    /// The numbers of all groups, by name.
+    /// Returns statistics for all groups, ordered by name.
     ///
     /// # Errors
     /// As [`Gateway::list_groups`].
@@ -183,7 +184,7 @@ impl Gateway {
             .collect()
     }
 
-    /// The numbers of all nodes.
+    /// Returns statistics for all nodes.
     pub async fn node_overviews(&self) -> BTreeMap<NodeId, NodeOverview> {
         let image = self.metadata().image;
         let sampled = |id| NodeOverview { size_bytes: self.broker.rates().size_bytes(id), ..NodeOverview::default() };
@@ -208,23 +209,23 @@ impl Gateway {
         nodes
     }
 
-    /// The rates of a topic or, with `None`, of all topics: their mean of the last 30 s, and the samples of the last
-    /// hour.
+    /// The throughput of a topic, or of all topics with `None`: the mean over the last 30 s, and the last hour's
+    /// samples.
     pub fn rate_history(&self, topic: Option<TopicId>) -> (Rates, Vec<(Timestamp, Rates)>) {
         let history = self.broker.rates();
         (history.current_rates(topic), history.rates(topic))
     }
 
-    /// The latest changes that this node has seen, the newest first. Topics that the caller may not know of are left
-    /// out.
+    /// The latest changes to the cluster metadata that this node has seen, newest first. Topics that the caller may not
+    /// describe are left out.
     pub fn recent_changes(&self) -> Vec<RecentChange> {
         let mut changes = self.broker.recent_changes().list();
         changes.retain(|change| change.topic.as_ref().is_none_or(|topic| self.sees_topic(topic.as_str())));
         changes
     }
 
-    /// The pace of a group: its mean rates of the last 30 s, the time of [`GroupOverview::stalled`], and the samples of
-    /// the last hour. Topics that the caller may not know of do not count.
+    /// A group's progress: its mean rates over the last 30 s, the duration of [`GroupOverview::stalled`], and the last
+    /// hour's samples. Topics that the caller may not describe are excluded.
     pub fn pace_history(&self, group: &GroupDescription) -> (GroupPace, Duration, Vec<(Timestamp, GroupPace)>) {
         let group = &self.view_of(&group.summary.group, group.offsets.iter().map(|(at, _)| &at.topic).collect());
         let history = self.broker.rates();
@@ -232,7 +233,7 @@ impl Gateway {
     }
 }
 
-/// Adds the available partitions to `sums`.
+/// Adds a group's offsets and lag in one topic to `sums`, skipping unavailable partitions.
 fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &NextOffsets, logs: &LogStates) {
     for &(partition, next) in positions {
         let Ok(log) = logs.of(topic, partition) else { continue };

@@ -1,7 +1,7 @@
-//! Takes the samples of all rates. Each node samples all groups, and asks a coordinator for its offsets only after its
-//! log has changed.
+//! Periodically samples throughput and consumer lag. Each node samples all groups, but fetches a coordinator's offsets
+//! only if the coordinator's log has changed.
 //!
-//! All nodes read their counters at the same times of the wall clock, and ask each other a second later.
+//! All nodes read their counters at the same wall-clock times, and exchange the values a second later.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -18,24 +18,25 @@ use crate::gateway::Gateway;
 use crate::gateway::groups::lag::STATS_TIMEOUT;
 use crate::node::rates::{Counters, GroupReading, NodeTraffic, Readers, Reading, SAMPLE_INTERVAL};
 
-/// The time that the other nodes get to read their counters. It covers the difference between their clocks.
+/// How long to wait before collecting the other nodes' traffic counters, so that nodes with slower clocks have sampled
+/// them too.
 const READING_TIME: Duration = Duration::from_secs(1);
 const COMPARISON_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the last sample has learned of one coordinator.
+/// One group coordinator's committed offsets, cached from the last sample.
 #[derive(Debug, Default)]
 struct CoordinatorSample {
-    /// The epoch and the high watermark of its log.
+    /// The leader epoch and high watermark of the coordinator's log, used to tell whether the cached offsets are stale.
     log: Option<(LeaderEpoch, Offset)>,
-    /// Whether `offsets` has all changes of that log. A coordinator applies a change a little later, so the log must
-    /// have rested.
+    /// Whether `offsets` reflects the coordinator's whole log. A coordinator applies changes with a short delay, so
+    /// this is true only if the log was unchanged between two consecutive samples.
     is_current: bool,
     offsets: Option<OffsetsByTopic>,
 }
 
 impl Gateway {
-    /// Takes a sample of all rates every [`SAMPLE_INTERVAL`] and notes changes, until the node stops. One task of a
-    /// node calls this.
+    /// Samples all rates every [`SAMPLE_INTERVAL`] and records cluster changes, until the node stops. Call this once
+    /// per node.
     pub fn sample_rates(self) -> BoxFuture<'static, ()> {
         Box::pin(self.sample_until_draining())
     }
@@ -73,7 +74,7 @@ impl Gateway {
         }
     }
 
-    /// The traffic of the nodes that answer.
+    /// Collects the traffic counters of all nodes that respond.
     async fn ask_nodes(&self) -> BTreeMap<NodeId, NodeTraffic> {
         let leaders = self.broker.leaders();
         if !leaders.is_alone() {
@@ -85,7 +86,7 @@ impl Gateway {
         join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
-    /// Keeps the list of recent changes current.
+    /// Watches the cluster metadata, and records its changes in the list of recent changes that operators see.
     async fn note_changes(&self) {
         let mut metadata = self.broker.quorum().watch();
         let mut before = self.metadata().image;
@@ -93,7 +94,7 @@ impl Gateway {
             let image = self.metadata().image;
             self.broker.recent_changes().note(&before, &image, self.now());
             before = image;
-            // A comparison looks at each topic.
+            // Pause between comparisons, because each one visits every topic.
             sleep(COMPARISON_PAUSE).await;
         }
     }
@@ -123,7 +124,7 @@ impl Gateway {
         join_all(calls.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    /// A reading without the traffic of the nodes.
+    /// Builds a statistics sample with the groups' offsets and lag. The nodes' traffic counters are left empty.
     async fn read_groups(&self, known: &HashMap<PartitionRef, CoordinatorSample>) -> Reading {
         let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
         let names: BTreeSet<_> = offsets().flat_map(OffsetsByTopic::topics).collect();
@@ -160,7 +161,8 @@ impl Gateway {
     }
 }
 
-/// The time until the next multiple of the interval that is not too near for a rate.
+/// The time until the next throughput sample, which is taken when the wall clock reaches a multiple of 5 s. A sample
+/// that is less than a second away is skipped, because so short an interval gives no meaningful rate.
 fn until_next_reading(now: Timestamp) -> Duration {
     let passed = u128::from(now.millis().unsigned_abs()) % SAMPLE_INTERVAL.as_millis();
     let left = SAMPLE_INTERVAL.saturating_sub(Duration::from_millis(u64::try_from(passed).unwrap_or(0)));

@@ -33,12 +33,12 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a
-    /// partition could not be opened, or the error of the quorum. No topic is left behind.
+    /// partition could not be opened, or a quorum error. No topic is left behind.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Arc<Topic>, Error> {
         self.create(new, None, None).await
     }
 
-    /// As [`Gateway::create_topic`], but the caller may have `chosen` the replicas.
+    /// As [`Gateway::create_topic`], with an optional manual replica assignment in `chosen`.
     ///
     /// # Errors
     /// As [`Gateway::create_topic`].
@@ -76,7 +76,7 @@ impl Gateway {
         ))
     }
 
-    /// As [`Gateway::create_topic_on`]. With the id that the topic has in a backup, its restore begins.
+    /// As [`Gateway::create_topic_on`]. If the topic's id from a backup is given, this also starts its restore.
     pub(super) async fn create(
         &self,
         new: NewTopic,
@@ -117,11 +117,12 @@ impl Gateway {
             Err(refused @ (CommandRejection::VersionTooLow { .. } | CommandRejection::TooManyQueuePartitions)) => {
                 Err(Error::ClusterChangeRefused(refused.to_string()))
             }
-            Err(rejection) => Err(Error::Internal(format!("the topic was not made: {rejection}"))),
+            Err(rejection) => Err(Error::Internal(format!("the topic was not created: {rejection}"))),
         }
     }
 
-    /// Creates a topic unless it exists as requested. Only the given fields are compared.
+    /// Creates a topic, or returns the existing topic if it matches the request. Only the fields that the request sets
+    /// are compared, and a mismatch is an error.
     ///
     /// # Errors
     /// [`Error::TopicDiffers`], else as [`Gateway::create_topic`].
@@ -152,13 +153,13 @@ impl Gateway {
     /// Changes a topic.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or the
-    /// error of the quorum.
+    /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or a
+    /// quorum error.
     pub async fn alter_topic(&self, name: &str, change: TopicChange) -> Result<Arc<Topic>, Error> {
         self.alter_topic_on(name, change, None).await
     }
 
-    /// As [`Gateway::alter_topic`], but the caller may have `chosen` the replicas of the new partitions.
+    /// As [`Gateway::alter_topic`], with an optional manual replica assignment for the new partitions in `chosen`.
     ///
     /// # Errors
     /// As [`Gateway::alter_topic`].
@@ -176,7 +177,9 @@ impl Gateway {
             }
             Err(CommandRejection::TopicNotFound) => Err(Error::TopicNotFound(name.to_owned())),
             Err(CommandRejection::PartitionsChanged { actual }) => {
-                let detail = format!("somebody else has changed the number of partitions to {actual}");
+                let detail = format!(
+                    "a concurrent request changed the number of partitions to {actual}; check the topic and retry"
+                );
                 Err(violation("/partitions", "partitions-changed", detail))
             }
             Err(refused @ CommandRejection::CompactedDeadLetters) => {
@@ -236,7 +239,7 @@ impl Gateway {
         Ok((Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }, planned))
     }
 
-    /// The replicas of `count` new partitions. `topic` is `None` for a new topic.
+    /// Chooses the nodes for the replicas of `count` new partitions. `topic` is `None` for a new topic.
     fn place_replicas(&self, topic: Option<TopicId>, count: usize, replication_factor: u16) -> Assignments {
         if count == 0 {
             return Vec::new();
@@ -248,13 +251,14 @@ impl Gateway {
     fn check_chosen(&self, chosen: Option<&Assignments>, count: usize, replication_factor: u16) -> Result<(), Error> {
         let Some(chosen) = chosen else { return Ok(()) };
         if chosen.len() != count || chosen.iter().any(|replicas| replicas.len() != usize::from(replication_factor)) {
-            let detail = format!("the assignment must have {count} partitions with {replication_factor} replicas each");
+            let detail =
+                format!("the replica assignment must have {count} partitions with {replication_factor} replicas each");
             return Err(violation("/replicas", "invalid-replicas", detail));
         }
         chosen.iter().try_for_each(|replicas| self.check_replicas(replicas, "/replicas"))
     }
 
-    /// The most partitions that each node can open, as far as the nodes have reported it.
+    /// The maximum number of partitions that each node can open, as far as the nodes have reported it.
     pub(super) fn partition_limits(&self) -> BTreeMap<NodeId, usize> {
         let config = self.broker.config();
         let reported =
@@ -262,20 +266,21 @@ impl Gateway {
         reported.chain([(config.node_id, config.limits.partitions)]).collect()
     }
 
-    /// Checks that all nodes can open new replicas of a topic of `owner`. Keep the result until the metadata lists
-    /// them.
+    /// Checks that the nodes have capacity for new replicas of a topic of `owner`, and reserves it. Keep the result
+    /// until the metadata lists the replicas.
     pub(super) fn plan_replicas(
         &self,
         assignments: &[Vec<NodeId>],
         owner: Option<&Principal>,
     ) -> Result<PlannedPartitions<'_>, Error> {
-        // An operator may fill the nodes, as a restore has to.
+        // Operators are exempt from the per-user limit, because a restore may need the nodes' full capacity.
         let is_limited = self.owner().is_some() && !self.may(Operation::Alter, Resource::CLUSTER);
         let owner = is_limited.then(|| owner.cloned().unwrap_or(Principal::ANONYMOUS));
         self.broker.partitions().plan_partitions(assignments, &self.partition_limits(), owner.as_ref())
     }
 
-    /// Adding partitions needs `alter`. Every other change, also an empty one, needs `alter_configs`.
+    /// Checks the permissions for a topic change. Adding partitions needs `alter`; any other change, even an empty one,
+    /// needs `alter_configs`.
     fn authorize_change(&self, name: &str, change: &TopicChange) -> Result<(), Error> {
         let adds = change.partitions.is_some();
         let needed =
@@ -293,7 +298,7 @@ impl Gateway {
         let own = TopicName::new(name).map_err(|error| Error::Internal(error.to_string()))?;
         let new = NewTopic { name: own, partitions: Some(partitions), replication_factor: None, config };
         match Box::pin(Self::new(&self.broker, Principal::NODE).create_topic(new)).await {
-            // Another request was faster.
+            // A concurrent request created the topic first.
             Err(Error::TopicExists(_)) => self.broker.topic(name),
             created => created,
         }
@@ -302,13 +307,13 @@ impl Gateway {
     /// Deletes a topic and its records.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Invalid`] for internal topics, or the error of the quorum.
+    /// [`Error::TopicNotFound`], [`Error::Invalid`] for internal topics, or a quorum error.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let topic = self.topic_for(Operation::Delete, name)?;
         self.delete_found_topic(&topic).await
     }
 
-    /// Deletes this topic, and never a later one with its name.
+    /// Deletes a topic by its id, so that a topic recreated under the same name is never deleted by mistake.
     ///
     /// # Errors
     /// As [`Gateway::delete_topic`].
@@ -386,7 +391,7 @@ pub(super) fn violation(pointer: &str, code: &'static str, detail: impl Into<Str
     Error::Invalid(vec![Violation { pointer: pointer.to_owned(), code, detail: detail.into() }])
 }
 
-/// A violation by the config `name` of the request.
+/// Builds a validation error for the config `name` in a request.
 pub(super) fn config_violation(name: &str, detail: String) -> Error {
     let name = json_pointer::escape(name);
     violation(&format!("/config/{name}"), "invalid-config-value", detail)
@@ -396,11 +401,11 @@ fn check_partitions(partitions: u32) -> Result<(), Error> {
     if (1..=limits::PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
         return Ok(());
     }
-    let detail = format!("a topic has 1 to {} partitions, not {partitions}", limits::PARTITIONS_PER_TOPIC_MAX);
+    let detail = format!("a topic must have 1 to {} partitions, not {partitions}", limits::PARTITIONS_PER_TOPIC_MAX);
     Err(violation("/partitions", "out-of-range", detail))
 }
 
-/// The partitions that a topic gets when their number changes from `current` to `wanted`.
+/// The indexes of the partitions that are added when a topic grows from `current` to `wanted` partitions.
 fn added_partitions(current: u32, wanted: Option<u32>) -> Result<Range<u32>, Error> {
     match wanted {
         None => Ok(0..0),
@@ -412,7 +417,7 @@ fn added_partitions(current: u32, wanted: Option<u32>) -> Result<Range<u32>, Err
     }
 }
 
-/// The configs to set, and those to reset.
+/// Splits a change into the configs to set and the configs to reset.
 fn split_configs(
     change: BTreeMap<String, Option<String>>,
 ) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
@@ -444,8 +449,10 @@ fn check_new(new: &NewTopic, partitions: u32, replication_factor: u16, image: &M
     check_partitions(partitions)?;
     let brokers = image.brokers().count();
     if replication_factor == 0 || usize::from(replication_factor) > brokers {
-        let detail =
-            format!("the replication factor is 1 to {brokers} (the registered nodes), not {replication_factor}");
+        let detail = format!(
+            "the replication factor must be 1 to {brokers} (the number of registered brokers), not \
+                     {replication_factor}"
+        );
         return Err(violation("/replication_factor", "out-of-range", detail));
     }
     new.config.iter().try_for_each(|(name, value)| check_config(name, value))
@@ -468,7 +475,7 @@ fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, Str
         let default =
             topic_config::definition(name).map(|definition| definition.default_with(topic.replication_factor));
         let actual = topic.overrides.get(name).or_else(|| defaults.get(name)).cloned().or(default);
-        // Known names have no character that a pointer escapes.
+        // Known config names need no escaping in a JSON pointer.
         compare(format!("/config/{name}"), value.clone(), actual.unwrap_or_default());
     }
     differences

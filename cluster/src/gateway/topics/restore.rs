@@ -1,7 +1,8 @@
-//! Backups and restores: the history of a topic, the two ends of its restore, and the accounts.
+//! Server-side support for backups: exporting a topic's history, starting and finishing a restore, and exporting and
+//! importing accounts.
 //!
-//! Between the two ends, the topic takes only copies of batches and has no readers. A crash there leaves it so, with
-//! the copies that were acknowledged. The restore then continues at the ends of its logs.
+//! During a restore, the topic accepts only copied batches and cannot be read. After a crash it stays in that state
+//! with all acknowledged copies, and the restore resumes at the ends of its logs.
 
 use std::sync::Arc;
 
@@ -19,17 +20,21 @@ use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::description::NewTopic;
 
-/// Cursors outlast so many restores in a row. A topic with thousands of partitions keeps fewer logs, and fewer epochs.
+/// The maximum number of logs in a topic's backup history. Each backup and restore adds one, so a reader's cursor stays
+/// valid across this many successive restores. A topic with thousands of partitions keeps fewer.
 const LOGS_MAX: usize = 4;
 const EPOCHS_MAX: usize = 64;
-/// The holes of a topic.
+/// The maximum number of holes (offset ranges missing from a backup) recorded for a topic.
 const HOLES_MAX: usize = 40_000;
 
-/// The entries that each partition may have in a list, so that the history of a topic stays small.
+/// How many entries (earlier logs or leader epochs) each partition may keep in a topic's restore history: between 1 and
+/// `most`. Topics with many partitions keep fewer, so that the history stays small.
 fn per_partition(topic: &Topic, most: usize) -> usize {
     (PARTITIONS_PER_TOPIC_MAX as usize / topic.partitions.len().max(1)).clamp(1, most)
 }
 
+/// Checks that a topic is not being restored from a backup.
+///
 /// # Errors
 /// [`Error::TopicRestoring`].
 pub(crate) fn check_restored(topic: &Topic) -> Result<(), Error> {
@@ -37,7 +42,8 @@ pub(crate) fn check_restored(topic: &Topic) -> Result<(), Error> {
 }
 
 impl Gateway {
-    /// What a restore needs so that the cursors of a topic go on.
+    /// Returns the topic's history, such as its leader epochs, which a backup must save so that readers' cursors stay
+    /// valid after a restore.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::TopicRestoring`], or why the end of a partition is not known.
@@ -65,8 +71,9 @@ impl Gateway {
         Ok(SavedHistory { logs, removed })
     }
 
-    /// Closes a topic for clients until [`Gateway::finish_restore`], and creates it if it is missing. The topic gets
-    /// `saved_id` unless another topic has that id. The call can be repeated.
+    /// Starts a restore: creates the topic if it is missing, and closes it to clients until
+    /// [`Gateway::finish_restore`]. The topic gets its backed-up id, `saved_id`, only if no other topic has that id.
+    /// Safe to retry.
     ///
     /// # Errors
     /// As [`Gateway::create_topic`].
@@ -87,12 +94,11 @@ impl Gateway {
         self.alter_history(&topic, HistoryChange::BeginRestore { saved_id }).await
     }
 
-    /// Opens a restored topic for clients. Cursors of the logs in `saved` are valid from now on, up to the present ends
-    /// of its partitions. Changes nothing if no restore is in progress. The topic of another user needs `delete`.
+    /// Opens a restored topic to clients. Cursors into the logs in `saved` become valid, up to the partitions' current
+    /// end offsets. Does nothing if no restore is in progress. Requires `delete` if another user owns the topic.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or the error of the
-    /// quorum.
+    /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or a quorum error.
     pub async fn finish_restore(&self, name: &str, mut saved: SavedHistory) -> Result<(), Error> {
         let topic = self.topic_for(Operation::Create, name)?;
         if !topic.history.is_restoring {
@@ -115,25 +121,29 @@ impl Gateway {
         self.alter_history(&topic, HistoryChange::FinishRestore(saved)).await
     }
 
-    /// The accounts for a backup, with all changes that were answered before.
+    /// Exports the accounts for a backup, including every change that was acknowledged before the call.
     ///
     /// # Errors
-    /// [`Error::Access`] unless the caller is an administrator, or the error of the quorum.
+    /// [`Error::Access`] unless the caller is an administrator, or a quorum error.
     pub async fn export_accounts(&self) -> Result<Arc<Accounts>, Error> {
         self.authorize_administrator()?;
         self.broker.quorum().barrier().await?;
         Ok(self.accounts())
     }
 
-    /// Adds entries of a backup to the accounts. The call can be repeated.
+    /// Imports account entries from a backup. Safe to retry.
     ///
     /// # Errors
     /// [`Error::Access`], [`Error::Invalid`], [`Error::ClusterChangeRefused`] if another user has the name of one in
-    /// the backup, or the error of the quorum.
+    /// the backup, or a quorum error.
     pub async fn import_accounts(&self, part: ImportPart) -> Result<(), Error> {
         self.authorize_administrator()?;
         if let Some(index) = part.entries.iter().position(|entry| !entry.is_valid()) {
-            return Err(violation(&format!("/entries/{index}"), "invalid-entry", "no cluster has exported this entry"));
+            return Err(violation(
+                &format!("/entries/{index}"),
+                "invalid-entry",
+                "not a valid entry of an account export",
+            ));
         }
 
         let accounts = self.accounts();
@@ -145,7 +155,7 @@ impl Gateway {
 
         match self.change_accounts(AccountChange::Import(part)).await {
             Err(Error::ClusterChangeRefused(_)) if !namesakes.is_empty() => Err(Error::ClusterChangeRefused(format!(
-                "other users have names that are in the backup; delete them first: {namesakes}"
+                "existing users have the same names as different users in the backup; delete them first: {namesakes}"
             ))),
             Err(error) => Err(error),
             Ok(()) => {
@@ -155,7 +165,7 @@ impl Gateway {
         }
     }
 
-    /// The logs of all partitions, each with all acknowledged records below its high watermark.
+    /// Returns the state of every partition's log. Fails if a new leader does not know its high watermark yet.
     async fn whole_logs(&self, topic: &Topic) -> Result<Vec<LogState>, Error> {
         let logs = self.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Full).await;
         let whole =
@@ -177,7 +187,10 @@ fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
         log.partitions.len() <= count && log.partitions.iter().all(|saved| saved.epochs.len() <= EPOCHS_MAX)
     };
     if saved.logs.len() > LOGS_MAX || !saved.logs.iter().all(fits) {
-        let detail = format!("a history has at most {LOGS_MAX} logs of {count} partitions with {EPOCHS_MAX} epochs");
+        let detail = format!(
+            "cannot finish the restore: a history can have at most {LOGS_MAX} logs of {count} partitions with \
+             {EPOCHS_MAX} epochs"
+        );
         return Err(violation("/logs", "out-of-range", detail));
     }
 
@@ -187,8 +200,10 @@ fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
         let is_ascending =
             removed.holes.iter().flat_map(|hole| [hole.start, hole.end]).is_sorted_by(|one, next| one < next);
         if topic.partition(*partition).is_none() || !is_ascending || holes > HOLES_MAX {
-            let detail =
-                format!("the topic has {count} partitions, and at most {HOLES_MAX} holes that ascend and do not touch");
+            let detail = format!(
+                "`removed` can name only the topic's {count} partitions, and can have at most {HOLES_MAX} holes, \
+                 which must be non-empty, in ascending order and not adjacent"
+            );
             return Err(violation("/removed", "out-of-range", detail));
         }
     }

@@ -14,13 +14,13 @@ use crate::forward::PartitionCall;
 use crate::gateway::Gateway;
 use crate::limits::LimitKind;
 
-/// How long a trim waits for other trims, and then for the disk.
+/// How long a trim (a deletion of a partition's oldest records) waits for other trims, and then for the disk.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Gateway {
-    /// Deletes every record before the offset `before`, which is at most the high watermark. Returns the earliest
-    /// offset, which is later than `before` if it was so already. The change is durable on all in-sync replicas when
-    /// this returns.
+    /// Deletes every record before the offset `before`, which must not exceed the high watermark. Returns the log start
+    /// offset, which may already have been beyond `before`. The change is durable on all in-sync replicas when this
+    /// returns.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that
@@ -39,10 +39,11 @@ impl Gateway {
         // A compacted topic in a backup may have had another policy before.
         let policy = topic.config.cleanup_policy;
         if policy.compact && !policy.delete && !topic.history.is_restoring {
-            let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";
+            let detail = "the topic is compacted and cannot be trimmed; delete records by key, or add 'delete' to \
+                          cleanup.policy";
             return Err(violation("/before_offset", "compacted-topic", detail));
         }
-        // A trim can be repeated, so it outlasts a change of the leader.
+        // A trim is idempotent, so it can be retried across a leader change.
         let Some(partition) = partition.filter(|_| self.broker.leaders().is_alone()) else {
             return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, true).await;
         };

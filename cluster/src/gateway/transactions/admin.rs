@@ -11,8 +11,8 @@ use super::unexpected;
 use crate::gateway::Gateway;
 
 impl Gateway {
-    /// The caller's transactions that have not ended, ordered by id, so the oldest first. With `describe` on the
-    /// cluster, those of all callers.
+    /// Lists unfinished transactions by id, which is oldest first. Only the caller's own are listed, unless it has
+    /// `describe` on the cluster.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if a coordinator is not available. A list is never incomplete.
@@ -26,8 +26,8 @@ impl Gateway {
         Ok(all)
     }
 
-    /// Describes a transaction of the caller; with `describe` on the cluster, any. One that has ended has no
-    /// partitions and groups.
+    /// Describes one of the caller's transactions, or any transaction with `describe` on the cluster. A finished
+    /// transaction lists no partitions or groups.
     ///
     /// # Errors
     /// [`crate::TransactionError::NotFound`], [`Error::LeaderUnavailable`].

@@ -1,5 +1,5 @@
-//! Transactions of Kafka's clients (`docs/decisions/kafka-transactions.md`). Such a client calls its coordinator and
-//! the leaders itself. Another node answers [`Error::LeaderUnavailable`].
+//! Transactions of Kafka clients (`docs/decisions/transactions.md`). These clients contact their coordinator and the
+//! partition leaders directly. Any other node returns [`Error::LeaderUnavailable`].
 
 use std::time::Duration;
 
@@ -24,11 +24,11 @@ use crate::gateway::{Gateway, Work};
 const PATTERN_BYTES_MAX: usize = 4_096;
 
 impl Gateway {
-    /// Makes the caller the holder of a name, and aborts the name's open transaction. With `presented`, the caller
-    /// must be the holder already.
+    /// Handles `InitProducerId` for a transactional id: claims the id and aborts its open transaction. If the client
+    /// `presented` a producer id and epoch, they must be the current ones.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the timeout, [`Error::ProducerFenced`], and the errors of a coordinator.
+    /// [`Error::Invalid`] for the timeout, [`Error::ProducerFenced`], and coordinator errors.
     pub async fn init_transactions(
         &self,
         name: &TransactionalId,
@@ -40,7 +40,7 @@ impl Gateway {
         self.ask_here(name, KafkaCall::Init { owner: self.owner(), timeout, presented }, None).await
     }
 
-    /// Checks that a transaction of the caller can have a partition.
+    /// Checks that the caller may add a partition to a transaction.
     ///
     /// # Errors
     /// [`Error::Access`], [`Error::TopicNotFound`], [`Error::PartitionNotFound`]; [`Error::Invalid`] if it is internal.
@@ -53,7 +53,7 @@ impl Gateway {
         self.check_not_internal(&of.topic).map(|()| of)
     }
 
-    /// Finds a partition on which the caller has a right.
+    /// Finds a partition, after checking the caller's permission on its topic.
     pub(in crate::gateway) fn partition_for(
         &self,
         operation: Operation,
@@ -89,11 +89,11 @@ impl Gateway {
         self.ask_here(&client.name, add, Some(connection)).await.map(drop)
     }
 
-    /// Commits or aborts, and waits for the markers for a second at most. Returns the id and epoch of the next
-    /// transaction.
+    /// Commits or aborts a transaction, and waits up to a second for its markers to be written. Returns the producer id
+    /// and epoch for the next transaction.
     ///
     /// # Errors
-    /// [`Error::ProducerFenced`], [`Error::Transaction`], and the errors of a coordinator. The call can be repeated.
+    /// [`Error::ProducerFenced`], [`Error::Transaction`], and coordinator errors. Safe to retry.
     pub async fn end_transaction(
         &self,
         client: &KafkaProducer,
@@ -105,10 +105,11 @@ impl Gateway {
         self.ask_here(&client.name, end, Some(connection)).await
     }
 
-    /// The pass for each of these partitions, which this node must lead. The coordinator is asked for the new ones.
+    /// Returns a verification guard (KIP-890) for each of these partitions, which this node must lead. Partitions that
+    /// have none yet are verified with the coordinator.
     ///
     /// # Errors
-    /// A missing right on the name, or the coordinator's refusal.
+    /// A missing permission on the transactional id, or the coordinator's error.
     pub async fn verification_guards(
         &self,
         client: &KafkaProducer,
@@ -132,8 +133,9 @@ impl Gateway {
         Ok(guards)
     }
 
-    /// Makes sure that the open transaction has these partitions. A client that keeps its epoch must have added them:
-    /// otherwise its late batch would begin a transaction.
+    /// Ensures that the open transaction includes the given partitions. A client that does not bump its producer epoch
+    /// for each transaction must have added them explicitly. If they were added implicitly, a delayed batch from that
+    /// client could start a new transaction.
     pub(in crate::gateway) async fn verify_with_coordinator(
         &self,
         client: &KafkaProducer,
@@ -151,7 +153,9 @@ impl Gateway {
         Box::pin(self.ask(&at, Call::Kafka { name, call, connection: None })).await.map(drop)
     }
 
-    /// Calls the coordinator on this node until it has decided.
+    /// Sends a request to the transaction coordinator on this node, and retries for up to 15 s while the coordinator is
+    /// busy. Before it ends a transaction, the coordinator may ask for the verification guards (KIP-890) to be revoked,
+    /// which stops late writes. This function then revokes them and retries.
     async fn ask_here(
         &self,
         name: &TransactionalId,
@@ -167,7 +171,7 @@ impl Gateway {
                     (Reply::Busy, _) => {}
                     (Reply::RevokeGuards { round, partitions }, KafkaCall::End { producer, revoked, .. }) => {
                         let first_offsets = self.revoke_all_guards(partitions, *producer).await.map_err(|error| {
-                            tracing::debug!(%name, %error, "a partition of a transaction was not sealed");
+                            tracing::debug!(%name, %error, "could not revoke a transaction's verification guard");
                             TransactionError::Conflict
                         })?;
                         *revoked = Some(GuardsRevoked { round, first_offsets });
@@ -183,7 +187,8 @@ impl Gateway {
         }
     }
 
-    /// Returns the first offset of the transaction in each partition that has a batch of it.
+    /// Revokes the transaction's verification guards to stop late writes. Returns the transaction's first offset in
+    /// each partition that it wrote to.
     async fn revoke_all_guards(
         &self,
         mut left: Vec<PartitionRef>,
@@ -226,7 +231,7 @@ impl Gateway {
     /// Describes a transactional id, without the topics that the caller may not describe.
     ///
     /// # Errors
-    /// [`Error::Access`], and the errors of a coordinator.
+    /// [`Error::Access`], and coordinator errors.
     pub async fn describe_transactional_id(&self, name: &TransactionalId) -> Result<Option<NameDescription>, Error> {
         self.authorize(Operation::Describe, Resource::transactional_id(name.as_str()))?;
         Ok(self.names_at(&self.coordinator_of_name(name).await?, Some(name.clone())).await?.pop())
@@ -235,10 +240,14 @@ impl Gateway {
     /// The transactional ids that this node coordinates, that the caller may describe, and that match a pattern.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for the pattern, and the errors of a coordinator.
+    /// [`Error::Invalid`] for the pattern, and coordinator errors.
     pub async fn local_transactional_ids(&self, pattern: Option<String>) -> Result<Vec<NameDescription>, Error> {
         if pattern.as_ref().is_some_and(|pattern| pattern.len() > PATTERN_BYTES_MAX) {
-            return Err(violation("", "too-long", format!("a pattern has at most {PATTERN_BYTES_MAX} bytes")));
+            return Err(violation(
+                "",
+                "too-long",
+                format!("a transactional id pattern can have at most {PATTERN_BYTES_MAX} bytes"),
+            ));
         }
 
         let mut all = Vec::new();

@@ -1,6 +1,7 @@
-//! Transactions. The node that gets a request writes its records, and the coordinator decides.
+//! Runs transactions. The node that receives a request writes its records, and the coordinator decides whether the
+//! transaction commits. A step is one request's worth of writes.
 //!
-//! | answer | synced on all in-sync replicas by then | a crash before it leaves |
+//! | response to | synced on all in-sync replicas by then | a crash before the response leaves |
 //! |---|---|---|
 //! | begin | nothing | nothing |
 //! | step | its batches, pending offsets and locked receipts | batches that no reader gets |
@@ -32,43 +33,42 @@ use super::produce::response::ProduceResponse;
 use super::topics::violation;
 use crate::peer::message::json;
 
-/// The longest timeout of a transaction without a name.
+/// The maximum timeout of a transaction without a transactional id.
 const UNNAMED_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// How long a request waits for an earlier one with its key, its name or its transaction.
+/// How long a request waits for an earlier request with the same idempotency key, transactional id or transaction.
 const BUSY_WAIT: Duration = Duration::from_secs(15);
 
-/// How a transaction begins.
+/// The options for starting a transaction.
 #[derive(Debug, Clone)]
 pub struct TransactionOptions {
-    /// The time from its begin to its deadline. `None` is 10 s for a single request, and 30 s otherwise.
+    /// How long the transaction may stay open. `None` means 10 s for a single-request transaction, and 30 s otherwise.
     pub timeout: Option<Duration>,
-    /// The name under which it runs.
+    /// The transactional id under which the transaction runs.
     pub name: Option<NamedProducer>,
 }
 
-/// A long transaction that is open.
+/// An open transaction that spans several requests.
 #[derive(Debug, Clone, Copy)]
 pub struct BegunTransaction {
-    /// Its id.
     pub id: TransactionId,
-    /// Its deadline, by the clock of its coordinator.
+    /// When the transaction times out, by its coordinator's clock.
     pub expires_at: Timestamp,
 }
 
 /// A transaction whose commit is decided.
 #[derive(Debug, Clone)]
 pub struct CommittedTransaction {
-    /// Its id.
     pub id: TransactionId,
-    /// Whether every later read has its records and offsets.
+    /// Whether the transaction's records and offsets are already visible to all later reads.
     pub is_visible: bool,
-    /// The weakest durability of its topics.
+    /// The weakest durability guarantee among the topics that the transaction wrote to.
     pub durability: Durability,
-    /// The result of each part of a single request. A replay has none if its coordinator had no memory for them.
+    /// The result of each produce in a single-request transaction. Empty for a retry if the coordinator had no memory
+    /// to keep the results.
     pub produced: Vec<ProduceResponse>,
-    /// Whether an earlier request with the same key has committed it.
+    /// Whether an earlier request with the same idempotency key committed the transaction.
     pub is_replay: bool,
-    /// How long its key is remembered, in ms; `None` without a key.
+    /// How long the idempotency key is remembered, in ms; `None` without a key.
     pub key_window_ms: Option<i64>,
 }
 
@@ -91,8 +91,8 @@ impl CommittedTransaction {
 }
 
 impl Gateway {
-    /// Writes a step and commits it. A repeated request with the same `key` gets the first result. Once polled, the
-    /// transaction runs to its end.
+    /// Runs a single-request transaction: writes one step and commits it. A retry with the same `key` gets the original
+    /// result. Once polled, the transaction runs to completion even if the future is dropped.
     ///
     /// # Errors
     /// After [`Error::WriteTimeout`], the transaction may be committed. After any other error, this request commits
@@ -108,11 +108,11 @@ impl Gateway {
         to_its_end(async move { gateway.run_single(options, key, step).await }).await
     }
 
-    /// The result of an earlier request with this key and the content of `step`. A protocol asks before it refuses a
-    /// part, because a topic may have changed since the first attempt.
+    /// Returns the result of an earlier transaction with this idempotency key and the same content as `step`. Call this
+    /// before rejecting a request as invalid, because it may be a retry that was valid before a topic changed.
     ///
     /// # Errors
-    /// [`Error::IdempotencyKeyReused`], or why the coordinator does not answer.
+    /// [`Error::IdempotencyKeyReused`], or why the coordinator does not respond.
     pub async fn committed_before(
         &self,
         options: &TransactionOptions,
@@ -146,12 +146,12 @@ impl Gateway {
             (prepared, _) => prepared?,
         };
         if key.is_none() && step.has_unguarded_results() {
-            let detail = "it has the offsets of from_cursor, so a repeated request would write its records again; \
-                          send an idempotency key";
+            let detail = "cursor has the same offsets as from_cursor, so a retry would write the records again; send \
+                          an idempotency key";
             return Err(violation("/group/cursor", "needs-idempotency-key", detail).into());
         }
 
-        // The requests of one second share a coordinator, so that their decisions share its appends.
+        // Requests within the same second use the same coordinator, so that it can batch their decisions.
         let second = self.now().millis().unsigned_abs() / 1_000;
         let at = self.choose_coordinator(&*self.transactions_topic().await?, &options, key, second);
         let write = Some(step.write.clone());
@@ -169,7 +169,8 @@ impl Gateway {
             Ok(appended) => appended,
             Err(failure) => {
                 let is_recorded = self.fail(&at, id, &failure).await;
-                // A replaced coordinator may not know the key, so the first attempt may have spoiled a condition.
+                // A deposed coordinator may not know the key, so a condition may have failed only because the first
+                // attempt succeeded.
                 let error = if is_recorded || key.is_none() { failure.cause.error } else { Error::LeaderUnavailable };
                 return Err(StepError { part: failure.cause.part, error: without_effects(error) });
             }
@@ -191,7 +192,7 @@ impl Gateway {
         Err(error.into())
     }
 
-    /// Begins a long transaction. An open one of the same name is aborted.
+    /// Begins a transaction that spans several requests. An open transaction with the same transactional id is aborted.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::ProducerFenced`], [`Error::Overloaded`], [`Error::LeaderUnavailable`].
@@ -212,11 +213,12 @@ impl Gateway {
         Ok(BegunTransaction { id, expires_at: id.begun_at.after(timeout) })
     }
 
-    /// Writes the step with this number, from 0. A copy of the last step gets its result again. Once polled, the step
-    /// runs to its end.
+    /// Writes one step (one request's writes) of a multi-request transaction. Steps are numbered from 0, and a retry of
+    /// the last step gets the original result. Once polled, the step runs to completion even if the future is dropped.
     ///
     /// # Errors
-    /// [`Error::Transaction`], and the errors of the parts. An error after the first append aborts the transaction.
+    /// [`Error::Transaction`], and the errors of the step's writes. An error after the first append aborts the
+    /// transaction.
     pub async fn write_step(
         &self,
         id: TransactionId,
@@ -265,7 +267,8 @@ impl Gateway {
         }
     }
 
-    /// Commits a long transaction that has this number of steps. A repeated commit gets the same result.
+    /// Commits a multi-request transaction, which must consist of exactly `steps` write requests. A retry gets the same
+    /// result.
     ///
     /// # Errors
     /// [`Error::Transaction`]; [`Error::WriteTimeout`] if the outcome is not known.
@@ -278,8 +281,8 @@ impl Gateway {
         }
     }
 
-    /// Aborts a transaction of the caller; with `alter` on the cluster, any. Returns why it is aborted, which may be
-    /// an earlier reason. It also works after the caller's credential has ended.
+    /// Aborts one of the caller's transactions, or any transaction with `alter` on the cluster. Returns the abort
+    /// reason, which may be from an earlier abort. Works even if the caller's credential is no longer valid.
     ///
     /// # Errors
     /// [`TransactionError::Committed`], [`TransactionError::NotFound`], [`Error::WriteTimeout`].
@@ -293,8 +296,8 @@ impl Gateway {
         }
     }
 
-    /// Makes the caller the holder of a name, and returns its epoch. The open transaction of the name is aborted, and
-    /// earlier epochs begin no more.
+    /// Claims a transactional id for the caller, and returns the new epoch. The id's open transaction is aborted, and
+    /// earlier epochs are fenced.
     ///
     /// # Errors
     /// As [`Gateway::begin_transaction`], and [`Error::WriteTimeout`].
@@ -308,13 +311,14 @@ impl Gateway {
         }
     }
 
-    /// Aborts a transaction whose step has failed. Returns whether its coordinator has recorded that. Otherwise the
-    /// step never ends, so the transaction cannot commit either.
+    /// Aborts a transaction after one of its write requests failed, and returns whether the coordinator recorded the
+    /// abort. Even if it did not, the transaction cannot commit, because that request stays unfinished.
     async fn fail(&self, at: &PartitionRef, id: TransactionId, failure: &WriteFailure) -> bool {
         self.ask(at, Call::FailStep { id, is_settled: failure.is_settled }).await.is_ok()
     }
 
-    /// Calls a coordinator. The call is repeated while its reply asks for that.
+    /// Sends a request to a transaction coordinator. Retries for up to 15 s while the coordinator is busy, or replies
+    /// with the current epoch or last transaction, which the retry must then name.
     async fn ask(&self, at: &PartitionRef, mut call: Call) -> Result<Reply, Error> {
         let deadline = Instant::now() + BUSY_WAIT;
         loop {
@@ -328,7 +332,7 @@ impl Gateway {
         }
     }
 
-    /// Checks the name, and returns the timeout.
+    /// Checks the transactional id, and returns the validated timeout.
     fn check_options(&self, options: &TransactionOptions, default: Duration) -> Result<Duration, Error> {
         if let Some(name) = &options.name {
             self.authorize_name(&name.id)?;
@@ -337,30 +341,32 @@ impl Gateway {
         let most = self.metadata().image.transaction_timeout_max();
         let timeout = options.timeout.unwrap_or(default.min(most));
         if timeout.is_zero() || timeout > most {
-            let detail = format!("the timeout is 1 to {} ms (transaction.max.timeout.ms)", most.as_millis());
+            let detail =
+                format!("the transaction timeout must be 1 to {} ms (transaction.max.timeout.ms)", most.as_millis());
             return Err(violation("/timeout_ms", "out-of-range", detail));
         }
         if timeout > UNNAMED_TIMEOUT_MAX && options.name.is_none() {
-            let detail = format!("a timeout above {} ms needs a transactional_id", UNNAMED_TIMEOUT_MAX.as_millis());
+            let detail =
+                format!("a transaction timeout above {} ms needs a transactional_id", UNNAMED_TIMEOUT_MAX.as_millis());
             return Err(violation("/timeout_ms", "needs-transactional-id", detail));
         }
         Ok(timeout)
     }
 
-    /// Checks the right to use a transactional id.
+    /// Checks the permission to use a transactional id.
     ///
     /// # Errors
     /// [`Error::Access`]; [`Error::Invalid`] for a reserved name.
     pub fn authorize_name(&self, name: &TransactionalId) -> Result<(), Error> {
         self.authorize(Operation::Write, Resource::transactional_id(name.as_str()))?;
         if name.as_str().starts_with("__") {
-            let detail = "names that begin with '__' belong to the product itself";
+            let detail = "invalid transactional id: names that begin with '__' are reserved for internal use";
             return Err(violation("/transactional_id", "reserved-name", detail));
         }
         Ok(())
     }
 
-    /// The caller's own transactions, or all if it has this right on the cluster.
+    /// Which transactions the caller may access: all if it has this permission on the cluster, otherwise its own.
     fn access(&self, operation: Operation) -> Access {
         Access { reaches_all: self.may(operation, Resource::CLUSTER), ..self.own() }
     }
@@ -379,7 +385,7 @@ impl Gateway {
         Ok(RequestKey { id, content: step.content() })
     }
 
-    /// The topic of the coordinators. It is created at the first use.
+    /// Returns the internal transaction state topic, creating it on first use.
     async fn transactions_topic(&self) -> Result<std::sync::Arc<Topic>, Error> {
         if self.is_draining() {
             return Err(Error::Draining);
@@ -387,8 +393,8 @@ impl Gateway {
         self.internal_topic(TransactionCoordinator::TOPIC).await
     }
 
-    /// The coordinator of the name, else of the key. Without both it is the next one from `start` on that this node
-    /// leads, or else that has a leader.
+    /// Chooses the coordinator by transactional id, or else by idempotency key. With neither, picks the first partition
+    /// from `start` on that this node leads or, failing that, that has a leader.
     fn choose_coordinator(
         &self,
         topic: &Topic,
@@ -423,29 +429,32 @@ impl Gateway {
     }
 }
 
-/// Runs `work` in a task of its own. Otherwise a client that disconnects would hold up readers until its deadline.
+/// Runs `work` in its own task, so that it finishes even if the client disconnects. If it were cancelled, its
+/// transaction would stay open and block readers until it timed out.
 async fn to_its_end<T: Send + 'static>(
     work: impl Future<Output = Result<T, StepError>> + Send + 'static,
 ) -> Result<T, StepError> {
     tasks::run(work).await.unwrap_or_else(|_| Err(Error::WriteTimeout.into()))
 }
 
-/// The error of a request whose transaction cannot commit. It does not matter what has been written.
+/// Turns an error that means "may have been written" into one that means "nothing was written". Used when the
+/// transaction can no longer commit, because none of its writes will become visible.
 fn without_effects(error: Error) -> Error {
     let is_unclear = error.code().side_effects() == SideEffects::Possible || matches!(error, Error::NotLeader { .. });
     if is_unclear { not_in_time() } else { error }
 }
 
 fn not_in_time() -> Error {
-    let detail = "a leader has not answered within the transaction's timeout; nothing is committed".to_owned();
+    let detail = "a write failed or was not confirmed, or the transaction timed out; nothing is committed".to_owned();
     Error::OnLeader { code: ErrorCode::LeaderUnavailable, detail }
 }
 
-/// The error of a call that may have had its effect in an earlier attempt. Only the coordinator's own answer is sure.
+/// Converts an error into one that means "outcome unknown", because an earlier attempt of the request may have
+/// succeeded. The transaction coordinator's own errors are definite, and stay unchanged.
 fn with_effects(error: Error) -> Error {
     if matches!(error, Error::Transaction(_)) { error } else { Error::WriteTimeout }
 }
 
 fn unexpected() -> Error {
-    Error::Internal("a coordinator of transactions has given the reply of another call".to_owned())
+    Error::Internal("the transaction coordinator returned a reply of the wrong type".to_owned())
 }

@@ -1,9 +1,9 @@
-//! The results of a step, as its coordinator keeps them for a repeated request. `__transaction_state` has this JSON, so
-//! its form never changes.
+//! Encodes a step's results, which the coordinator keeps in order to respond to a retry. This JSON is stored in
+//! `__transaction_state`, so its format must never change.
 //!
-//! A part is a list of runs. A run is `[partition, offset, timestamp, records]`: records that follow one another in
-//! the request and in one partition, with one timestamp. The offset counts from the end of the partition's last run,
-//! and the timestamp from the last run.
+//! Each part is a list of runs. A run, `[partition, offset, timestamp, records]`, covers records that are consecutive
+//! in the request and in one partition, and share a timestamp. The offset is relative to the end of the partition's
+//! previous run, and the timestamp is relative to the previous run.
 
 use std::collections::BTreeMap;
 

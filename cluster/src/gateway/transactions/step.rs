@@ -1,4 +1,5 @@
-//! One step of a transaction: records for several topics, the offsets of a group, and the receipts of a queue.
+//! Builds and writes one step (one request) of a transaction. A step can contain records for several topics, a group's
+//! offsets, and acknowledgements for a queue.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -26,7 +27,8 @@ use crate::idempotence::ContentHash;
 use crate::limits::Permit;
 use crate::stored::append::{Acks, AppendReceipt, DuplicateStatus, Payload};
 
-/// A step whose parts are being read. [`Gateway::execute`] or [`Gateway::write_step`] writes it.
+/// Collects the writes of one request in a transaction (a step): records, group offsets and queue acknowledgements.
+/// [`Gateway::execute`] or [`Gateway::write_step`] writes them.
 #[derive(Debug)]
 pub struct TransactionStep {
     parts: Vec<CheckedRecords>,
@@ -34,28 +36,27 @@ pub struct TransactionStep {
     queue: Option<(GroupId, Vec<String>)>,
     content: ContentHash,
     records_max: usize,
-    /// Counts the records in the caller's share until they are written, also if it has disconnected.
+    /// Counts the records against the caller's memory limit until they are written, even if the caller disconnects.
     memory: Permit,
 }
 
-/// A part of a step.
+/// Identifies the section of a transaction request that caused an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StepPart {
-    /// The records that were added in this place, from 0.
+    /// The request's produce entry with this zero-based index.
     Produce(usize),
-    /// The offsets of the group.
+    /// The consumer group offsets that the request commits.
     Group,
-    /// The receipts of the queue.
+    /// The queue records that the request acknowledges.
     Queue,
 }
 
-/// Why a step has failed.
+/// Why one request of a transaction has failed.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{error}")]
 pub struct StepError {
-    /// The part that has the error; `None` if it concerns the whole request.
+    /// The section of the request that caused the error; `None` if the error concerns the whole request.
     pub part: Option<StepPart>,
-    /// The reason.
     pub error: Error,
 }
 
@@ -71,7 +72,7 @@ impl StepPart {
     }
 }
 
-/// A step that has passed all checks which need no write.
+/// One request of a transaction, validated and ready to be written.
 #[derive(Debug)]
 pub(super) struct PreparedStep {
     parts: Vec<CheckedRecords>,
@@ -82,7 +83,9 @@ pub(super) struct PreparedStep {
 }
 
 impl PreparedStep {
-    /// Whether it has records of a member, and no cursor, receipt or condition would refuse its repetition.
+    /// Whether retrying this consume-and-produce request would write its records twice. A retry normally fails because
+    /// the first attempt advanced a group offset, acknowledged a queue record, or passed an `expected_offset`. This
+    /// returns true for a group member's request that has none of these safeguards.
     pub(super) fn has_unguarded_results(&self) -> bool {
         self.offsets.as_ref().is_some_and(PreparedOffsets::has_equal_cursors)
             && self.receipts.is_none()
@@ -91,17 +94,17 @@ impl PreparedStep {
     }
 }
 
-/// A step that was not written as a whole.
+/// The failure of a transaction request whose writes did not all succeed.
 #[derive(Debug)]
 pub(super) struct WriteFailure {
     pub(super) cause: StepError,
     pub(super) has_appended: bool,
-    /// Whether no append is still on its way.
+    /// Whether all appends have finished, so that none can still take effect.
     pub(super) is_settled: bool,
 }
 
 impl WriteFailure {
-    /// The failure of a step with these errors. An error that a retry would get again comes first.
+    /// Combines a step's errors into one failure, preferring an error that is not retryable.
     fn of(errors: Vec<StepError>) -> Option<Self> {
         let is_settled = errors.iter().all(|failed| failed.error.code().side_effects() == SideEffects::None);
         let cause = errors.into_iter().min_by_key(|failed| failed.error.code().is_retryable())?;
@@ -110,7 +113,7 @@ impl WriteFailure {
 }
 
 impl TransactionStep {
-    /// Adds a field of the content that a retry must repeat.
+    /// Adds a field to the hash of the request's content, which must match when the request is retried.
     pub fn add_content(&mut self, field: &[u8]) {
         self.content.field(field);
     }
@@ -119,7 +122,7 @@ impl TransactionStep {
     /// set.
     ///
     /// # Errors
-    /// The broken rules, as [`Produce::submit`] returns them. The limit on records applies to all parts together.
+    /// Validation errors, as [`Produce::submit`] returns them. The limit on records applies to all parts together.
     pub fn add_part(&mut self, produce: Produce<'_>) -> Result<(), ProduceError> {
         let mut part = produce.into_checked()?;
         if part.expected_offset.is_some()
@@ -127,7 +130,7 @@ impl TransactionStep {
             // The earlier part's records would make the condition false, so that part checks it for both.
             && part.expected_offset.take() != earlier.expected_offset
         {
-            let detail = "an earlier part writes to this partition, and must have the same expected_offset";
+            let detail = "an earlier part of the request writes to this partition; use the same expected_offset";
             return Err(violation("/expected_offset", "condition-differs", detail).into());
         }
 
@@ -149,7 +152,7 @@ impl TransactionStep {
         self.group = Some(progress);
     }
 
-    /// Sets the records of a queue that the transaction acknowledges. Each has to be under its lease.
+    /// Sets the queue records that the transaction acknowledges. Their leases must still be valid.
     pub fn set_receipts(&mut self, queue: GroupId, receipts: Vec<String>) {
         self.queue = Some((queue, receipts));
     }
@@ -159,13 +162,13 @@ impl TransactionStep {
     }
 }
 
-/// A number that tells requests apart. It is no secret.
+/// A random number that distinguishes requests. It is not suitable as a secret.
 pub(super) fn random() -> u64 {
     RandomState::new().hash_one(())
 }
 
 impl Gateway {
-    /// Begins a step without parts.
+    /// Creates an empty step, which collects the writes of one request in a transaction.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the cluster has no secret yet; [`Error::Overloaded`].
@@ -183,7 +186,7 @@ impl Gateway {
     pub(super) async fn prepare_step(&self, step: TransactionStep) -> Result<PreparedStep, StepError> {
         let content = step.content();
         let TransactionStep { parts, group, queue, memory, .. } = step;
-        // The body of a request may arrive long after its head.
+        // Check the node lease again, because a request's body may arrive long after its headers.
         if self.broker.node_lease().is_expired() {
             return Err(Error::NodeLeaseExpired.into());
         }
@@ -192,7 +195,12 @@ impl Gateway {
         let offsets = match group {
             Some(group) => Some(self.prepare_offsets(group).await.map_err(|error| StepPart::Group.failed(error))?),
             None if parts.is_empty() && receipts.is_none() => {
-                return Err(violation("/produce", "empty", "records, a group or a queue are needed").into());
+                return Err(violation(
+                    "/produce",
+                    "empty",
+                    "the request must contain records, group offsets or queue receipts",
+                )
+                .into());
             }
             None => None,
         };
@@ -217,8 +225,8 @@ impl Gateway {
         Ok(PreparedStep { parts, offsets, receipts, memory, write })
     }
 
-    /// Appends the batches, each with its sequence, and the offsets. All are under way at the same time, so they share
-    /// a sync.
+    /// Writes one transaction request's record batches and group offsets. They are written concurrently so that they
+    /// can share a disk sync.
     pub(super) async fn append_step(
         &self,
         step: PreparedStep,
@@ -290,7 +298,9 @@ impl Gateway {
     }
 }
 
-/// The result of an append for the client, which knows nothing of its epoch, its sequence and its repetitions.
+/// Converts a transactional append's result for the client. The node manages the producer epoch, sequences and retries
+/// itself, so a duplicate is reported as a normal write. A fenced epoch, a sequence gap, or a duplicate with unknown
+/// offsets becomes `LeaderUnavailable`.
 fn settle(result: Result<AppendReceipt, Error>) -> Result<AppendReceipt, Error> {
     match result {
         Ok(AppendReceipt { origin: DuplicateStatus::Forgotten, .. })

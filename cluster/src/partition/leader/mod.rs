@@ -1,10 +1,10 @@
-//! The decisions of a partition's leader: what is written next, and when appends are answered. It does no I/O and has
-//! no clock. While another node leads the partition, all appends are refused.
+//! The partition leader's logic, which decides what is written next and when appends are acknowledged. It does no I/O
+//! and uses no clock. While another node leads the partition, all appends are rejected.
 //!
 //! ```text
-//!   append ──> queue ──> decide ──> WriteBatch ──> disk thread ──> high watermark ──> reply
-//!                ^         │
-//!                └─ held <─┘ if earlier records of the producer are missing
+//!   append ──> queue ───────> decide ──> WriteBatch ──> disk thread ──> high watermark ──> reply
+//!                ^              │
+//!                └─ buffered <──┘ if earlier records from the producer are missing
 //! ```
 
 mod transactions;
@@ -28,7 +28,7 @@ use super::write_batch::WriteBatch;
 use crate::idempotence::{Decision, FirstSequences, ReorderBuffer, decide};
 use crate::stored::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Payload};
 
-/// What the decisions depend on besides the log.
+/// The settings and current state, apart from the log, that the leader needs to accept or reject appends.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LeaderContext<'a> {
     pub(super) config: &'a TopicConfig,
@@ -37,11 +37,11 @@ pub(super) struct LeaderContext<'a> {
     pub(super) partition_count: u32,
     /// The offset after the last record that retention, compaction or a restore may have deleted.
     pub(super) deleted_end: Offset,
-    /// Whether the log takes writes.
+    /// Whether the log accepts writes.
     pub(super) is_writable: bool,
     /// The time for records of `LogAppendTime` topics.
     pub(super) now: Timestamp,
-    /// The same time, for deadlines.
+    /// The current monotonic time, for deadlines.
     pub(super) instant: Instant,
 }
 
@@ -53,13 +53,13 @@ pub(super) struct Leader {
     first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
-    /// Whether a repair has shortened this leader's log, and the metadata has not ended its leadership since.
+    /// Whether this node must still give up the leadership, because a repair after a disk error has shortened its log.
     must_resign: bool,
     keys: SharedIdempotencyKeys,
 }
 
 impl Leader {
-    /// Begins with a log that is synced up to its end.
+    /// Creates the leader state for a fully synced log.
     pub(super) fn new(assignment: &Assignment, durability: Durability, log: &PartitionLog) -> Self {
         Self {
             must_resign: false,
@@ -76,12 +76,12 @@ impl Leader {
         self.queue.push_back(append);
     }
 
-    /// Whether appends wait for a decision, or records for a sync.
+    /// Whether any appends are waiting to be validated and written, or any written records still need a disk sync.
     pub(super) fn has_work(&self) -> bool {
         !self.queue.is_empty() || self.high_watermark.needs_sync()
     }
 
-    /// When the next held append has to be decided.
+    /// When the next out-of-order append stops waiting for its producer's earlier sequences.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.reorder_buffer.next_due()
     }
@@ -90,17 +90,18 @@ impl Leader {
         self.high_watermark.offsets()
     }
 
-    /// The followers that an acknowledgement waits for.
+    /// The followers that an `acks=all` append waits for: those that are in sync or are being added to the ISR.
     pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.high_watermark.awaited()
     }
 
-    /// Whether no append can be acknowledged until the metadata changes.
+    /// Whether the high watermark cannot advance, because too few replicas are in sync or the leader has yet to confirm
+    /// its in-sync replicas to the controller.
     pub(super) fn is_blocked(&self) -> bool {
         self.high_watermark.is_blocked()
     }
 
-    /// Takes the high watermark that the replica had before its start.
+    /// Restores the high watermark that was saved before the node restarted.
     pub(super) fn restore(&mut self, high_watermark: Offset) {
         self.high_watermark.restore(high_watermark);
     }
@@ -109,15 +110,16 @@ impl Leader {
         self.high_watermark.set_durability(durability);
     }
 
-    /// Whether written records wait for a sync.
+    /// Whether the topic has `durability=fsync` and some written records are not synced to disk yet.
     pub(super) fn needs_sync(&self) -> bool {
         self.high_watermark.needs_sync()
     }
 
-    /// Begins another role, or takes other in-sync replicas. An assignment of an older epoch changes nothing.
+    /// Makes the replica leader or follower, or updates its in-sync replicas. An assignment from an older epoch is
+    /// ignored.
     ///
-    /// A partition that loses its leadership refuses the appends that are not written. The written ones may still be
-    /// replicated: their outcome is unknown.
+    /// A partition that loses its leadership rejects its unwritten appends. Appends that are already written get an
+    /// unknown outcome, because they may still be replicated.
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
         if self.must_resign && !before.is_later_than(assignment.role) {
@@ -145,7 +147,7 @@ impl Leader {
         self.high_watermark.begin(assignment);
     }
 
-    /// Takes the progress of another replica, unless it comes from another epoch.
+    /// Records another replica's progress. Reports from other epochs are ignored.
     pub(super) fn note_progress(&mut self, progress: ReplicaProgress) {
         match (self.offsets().role, progress) {
             (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, report })
@@ -162,14 +164,13 @@ impl Leader {
         }
     }
 
-    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
-    /// happens before.
+    /// Decides whether followers should leave or join the in-sync replicas. Also returns when the next review is due.
     pub(super) fn review_in_sync(&mut self, review: InSyncContext<'_>) -> (Option<Proposal>, Option<Instant>) {
         self.high_watermark.review(review, !self.queue.is_empty())
     }
 
-    /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of
-    /// the queue, if any, needs another write.
+    /// Builds the next disk write from the queued appends, until it is full. Appends that need no write, such as
+    /// duplicates and rejected appends, are completed. Any remaining appends stay queued for a later write.
     pub(super) fn next_write(&mut self, log: &PartitionLog, context: LeaderContext<'_>) -> WriteBatch {
         self.queue.extend(self.reorder_buffer.take_due(context.instant));
         let role = self.offsets().role;
@@ -179,13 +180,14 @@ impl Leader {
         let epoch = role.epoch().unwrap_or(LeaderEpoch::ZERO);
         let mut write = WriteBatch::new(log.log_end(), epoch, context.config, context.now);
         let mut state = log.producers().plan();
-        // Records could not be acknowledged yet. In the queue they can still go to the next leader.
+        // Nothing can be acknowledged until the in-sync replicas are confirmed. Appends stay queued meanwhile, so that
+        // they can still be redirected to the next leader.
         let is_waiting = self.high_watermark.awaits_confirmation();
         while let Some(append) = self.queue.pop_front_if(|next| !is_waiting && write.has_room(next)) {
             self.decide(append, &mut write, &mut state, context);
         }
         if write.is_empty() && !log.is_writable() {
-            // Duplicates of records that no sync will reach.
+            // Fail the duplicates whose originals will never be synced.
             self.sync_failed(log);
         }
         write
@@ -225,7 +227,7 @@ impl Leader {
             Decision::Write if append.known_partitions.is_some_and(|known| known < context.partition_count) => {
                 return append.reply.send(Err(Error::PartitionsAdded));
             }
-            // After the search for duplicates: the first copy of a request has made its own condition false.
+            // Check the condition only after deduplication, because a retry's original has made the condition false.
             Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end(), epoch) {
                 Ok(()) => return self.write(append, None, write, state, context),
                 Err(error) => return append.reply.send(Err(error)),
@@ -255,14 +257,15 @@ impl Leader {
         };
         let is_unsafe = receipt.last_offset >= self.high_watermark.get() && receipt.last_offset < write.start();
         if !context.is_writable && is_unsafe {
-            // No sync reaches these records, whatever `acks` the retry asks for.
+            // The original records will never be synced, whatever `acks` the retry asks for.
             return append.reply.send(Err(Error::WriteOutcomeUnknown));
         }
         self.acknowledge(append.reply, receipt, write);
     }
 
-    /// Adds a marker to the write, if the log needs it. The receipt names the last offset of the log in either case,
-    /// because an earlier copy of the marker may not be acknowledged yet.
+    /// Adds a commit or abort marker to the write, if its transaction is still open. Even if no marker is added, the
+    /// response waits for the log's last offset to be acknowledged, because an earlier copy of the marker may not be
+    /// acknowledged yet.
     fn write_marker(
         &self,
         marker: Marker,
@@ -292,8 +295,8 @@ impl Leader {
         })
     }
 
-    /// Adds an append to the write. Of a request that a crash has cut short, `resumed` has the first offset and the
-    /// number of batches that are in the log.
+    /// Adds an append to the write. If a crash left the request partly written, `resumed` holds its first offset and
+    /// the number of its batches that are already in the log.
     fn write(
         &mut self,
         append: Append,
@@ -342,7 +345,7 @@ impl Leader {
         };
         self.acknowledge(reply, receipt, write);
         if let Some((producer, records)) = sequences.last() {
-            // An append that was held for this one follows at once.
+            // A buffered append that was waiting for this sequence goes next.
             let next = self.reorder_buffer.take_next(producer.advanced_by(*records));
             next.into_iter().rev().for_each(|append| self.queue.push_front(append));
         }
@@ -352,8 +355,8 @@ impl Leader {
         append.sequences.last().filter(|(producer, _)| producer.is_idempotency_key()).map(|_| self.keys.remembered_ms())
     }
 
-    /// Answers an append as soon as its records are as safe as its `acks` ask for: now, after the write, or below the
-    /// high watermark.
+    /// Acknowledges an append as soon as its `acks` setting is satisfied: now, after the write, or once its records are
+    /// below the high watermark.
     fn acknowledge(&mut self, reply: AppendReply, receipt: AppendReceipt, write: &mut WriteBatch) {
         let safe_end = if reply.acks == Acks::All { self.high_watermark.get() } else { write.start() };
         match reply.acks {
@@ -370,7 +373,7 @@ impl Leader {
         self.high_watermark.advance(log.log_end(), log.synced_end());
     }
 
-    /// Takes the end of a write whose sync has not finished.
+    /// Records the log end after a write whose sync has not finished.
     pub(super) fn note_written(&mut self, log_end: Offset) {
         self.high_watermark.advance(log_end, self.offsets().synced_end);
     }
@@ -380,21 +383,21 @@ impl Leader {
         self.pending.release(self.high_watermark.get(), || self.keys.remembered_ms());
     }
 
-    /// Answers the appends that a failed write concerns.
+    /// Fails the appends that are affected by a failed write.
     pub(super) fn write_failed(&mut self, mut write: WriteBatch, error: &Error, log: &PartitionLog) {
         write.take_unanswered().into_iter().for_each(|(reply, receipt)| self.pending.push(reply, receipt));
-        // If the log takes no more writes, it is not synced either.
+        // A log that accepts no more writes will not be synced either.
         let lost_from = if log.is_writable() { log.log_end() } else { log.synced_end() };
         self.pending.fail(lost_from, log.log_end(), error);
     }
 
-    /// Answers the appends that wait for a sync that has failed.
+    /// Fails the appends that were waiting for a sync that has failed.
     pub(super) fn sync_failed(&mut self, log: &PartitionLog) {
         self.pending.fail(log.synced_end(), log.log_end(), &Error::WriteOutcomeUnknown);
     }
 
-    /// Continues after the log was repaired: it is synced up to its end, which may be earlier than before. Returns how
-    /// many records could be read before and are lost; with `durability=fsync` there are none.
+    /// Resumes after an automatic repair, which leaves the log fully synced but possibly shorter. Returns the number of
+    /// previously readable records that were lost, which is always 0 with `durability=fsync`.
     pub(super) fn log_repaired(&mut self, log: &PartitionLog) -> u64 {
         let before = self.high_watermark.get();
         let role = self.offsets().role;
@@ -406,18 +409,18 @@ impl Leader {
         before.since(self.high_watermark.get())
     }
 
-    /// Refuses the appends that wait for earlier ones: the partition is being closed.
+    /// Rejects the appends in the reorder buffer because the partition is closing.
     pub(super) fn refuse_buffered(&mut self) {
         self.reorder_buffer.refuse_all();
     }
 
-    /// Turns away the appends that are not written.
+    /// Forwards the unwritten appends that have a `redirect` to the next leader, and fails the others with `error`.
     pub(super) fn refuse_queue(&mut self, error: &Error) {
         self.queue.drain(..).for_each(|append| append.turn_away(error));
         self.refuse_buffered();
     }
 
-    /// Answers all appends: the log is gone, or is being closed.
+    /// Fails all appends because the log is gone or is closing.
     pub(super) fn refuse_all(&mut self) {
         self.refuse_queue(&Error::LeaderUnavailable);
         self.pending.fail(Offset::ZERO, Offset::ZERO, &Error::WriteTimeout);

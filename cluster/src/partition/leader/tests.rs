@@ -1,4 +1,4 @@
-//! A leader over a log in memory, without tasks and threads.
+//! Tests the leader logic against an in-memory log, without tasks or threads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ impl Fixture {
         }
     }
 
-    /// Lets time pass until the first held append is due, and writes what follows from that.
+    /// Lets time pass until the first buffered append is due, and writes what follows from that.
     fn wait(&mut self) {
         self.instant = self.leader.next_due().unwrap();
         self.write();
@@ -105,7 +105,7 @@ impl Fixture {
 struct Pending(oneshot::Receiver<AppendResult>);
 
 impl Pending {
-    /// `None` while the append is held.
+    /// `None` while the append is buffered.
     fn answer(&mut self) -> Option<Answer> {
         let result = self.0.try_recv().ok()?;
         Some(result.map_err(|error| error.code()).map(|receipt| {
@@ -208,8 +208,8 @@ fn buffered_appends_follow_the_missing_one() {
     assert_eq!(early.each_mut().map(Pending::answer), [at(4), at(2)]);
 }
 
-/// Four appends of a producer are held; of more, the one with the highest sequence is refused. After a second the gap
-/// is an error, unless the partition does not know the producer: then the lowest sequence is its first one.
+/// At most four appends per producer are buffered; beyond that, the highest sequence is rejected. After a second, the
+/// gap becomes an error, unless the producer is unknown, in which case its lowest sequence is accepted.
 #[test]
 fn no_append_is_buffered_forever() {
     let gap = Some(Err(ErrorCode::SequenceGap));
@@ -237,7 +237,7 @@ fn no_append_is_buffered_forever() {
     assert_eq!(fenced.answer(), Some(Err(ErrorCode::ProducerFenced)), "the name was bound to a later epoch meanwhile");
 }
 
-/// A retry replaces the copy that is held, and takes no other append's place.
+/// A retry replaces the copy that is buffered, and takes no other append's place.
 #[test]
 fn a_retry_replaces_the_buffered_copy() {
     let mut fixture = Fixture::new(TopicConfig::default());
@@ -256,8 +256,7 @@ fn a_retry_replaces_the_buffered_copy() {
     );
 }
 
-/// A lookup writes nothing and never waits for missing records. But if a copy of its request is held, it waits for that
-/// copy.
+/// A lookup writes nothing and never waits for missing records. It does wait for a buffered copy of its request.
 #[test]
 fn lookups_wait_for_buffered_copies() {
     let mut fixture = Fixture::new(TopicConfig::default());

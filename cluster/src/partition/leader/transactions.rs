@@ -1,5 +1,5 @@
-//! The leader's rules for batches of transactions, for markers, and for conditions. Each gets the producers as they are
-//! after all earlier appends.
+//! The leader's validation of transactional batches, transaction markers and conditional appends. Each check sees the
+//! producer state after all preceding appends.
 
 use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::marker::Marker;
@@ -10,7 +10,7 @@ use tidegate_types::{LeaderEpoch, Offset, ProducerSequence, RecordBatch};
 
 use crate::stored::append::{Append, Payload};
 
-/// Checks an append that is no duplicate.
+/// Checks the transaction rules and the expected offset of an append that is not a duplicate.
 pub(super) fn check(
     append: &Append,
     state: &PlannedState<'_>,
@@ -18,11 +18,11 @@ pub(super) fn check(
     log_end: Offset,
     epoch: Option<LeaderEpoch>,
 ) -> Result<(), Error> {
-    // The client repeats its batch, and then gets the coordinator's answer.
+    // The verification guard is stale. The client retries the batch, which is then verified with the coordinator again.
     if append.guard.as_ref().is_some_and(|guard| !guard.is_valid() || Some(guard.leader_epoch()) != epoch) {
         return Err(Error::Transaction(TransactionError::Conflict));
     }
-    // Copies may leave out offsets, and a follower takes no gap behind an open transaction.
+    // Copied batches may skip offsets, and a follower accepts no gap after an open transaction.
     if append.payload.as_ref().and_then(Payload::required_offset).is_some() && state.has_other_open(None) {
         return Err(Error::Transaction(TransactionError::Conflict));
     }
@@ -38,15 +38,16 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Checks an append whose sequences are written at `offset`. If that was in an earlier transaction, the client uses
-/// them again after a lost answer. With an acknowledgement, it would commit without these records.
+/// Checks an apparent duplicate of the records at `offset`. If those belong to an earlier transaction, the client is
+/// reusing their sequences after a lost response. The append is then rejected, because acknowledging it would let the
+/// client commit without the new records.
 pub(super) fn check_duplicate(append: &Append, offset: Offset, state: &PlannedState<'_>) -> Result<(), Error> {
     let Some((guard, &(producer, _))) = append.guard.as_ref().zip(append.sequences.first()) else { return Ok(()) };
     if state.open(producer.id).is_some_and(|open| open.first_offset <= offset) {
         return Ok(());
     }
 
-    // No duplicate has so many records, so the check names the next sequence.
+    // No duplicate has `u32::MAX` records, so this check returns the next expected sequence.
     Err(match state.check(producer, u32::MAX) {
         DuplicateCheck::Gap { expected } if guard.is_valid() => {
             Error::SequenceGap { expected, received: producer.sequence }
@@ -67,13 +68,14 @@ fn check_batch(
         // A log has one transaction for each producer id, so one marker would end both.
         Some(open) if open.producer.epoch != producer.epoch => Err(Error::Transaction(TransactionError::Conflict)),
         None if guard.is_some_and(goes_on) => Ok(()),
-        // The earlier batches are lost or aborted, so a commit would have only a part.
+        // The earlier batches were lost or aborted, so a commit would cover only part of the transaction.
         None if producer.sequence > 0 => Err(Error::SequenceGap { expected: 0, received: producer.sequence }),
         _ => Ok(()),
     }
 }
 
-/// `own_id` is the producer of the append's transaction. Its earlier records count as committed.
+/// Checks a conditional append's expected offset. `own_id` is the producer id of the append's transaction, whose
+/// earlier records are treated as committed.
 fn check_condition(
     expected: Offset,
     own_id: Option<i64>,
@@ -91,8 +93,8 @@ fn check_condition(
     if state.has_other_open(own_id) { Err(TransactionError::Conflict) } else { Ok(()) }
 }
 
-/// The batch for a marker; `None` unless its transaction is open. It has the time of the transaction's last batch, so
-/// it never raises the largest timestamp of the log.
+/// Builds the control batch for a commit or abort marker; `None` unless the transaction is open. It gets the timestamp
+/// of the transaction's last batch, so that it never raises the log's largest timestamp.
 pub(super) fn marker_batch(marker: Marker, state: &PlannedState<'_>) -> Option<RecordBatch> {
     let open = state.open(marker.producer.id).filter(|open| marker.ends(open.producer, open.first_offset))?;
     Some(RecordBatch::marker(marker.written_as(), marker.outcome, marker.coordinator_epoch, open.max_timestamp))

@@ -1,9 +1,9 @@
-//! Decides whether a follower may go on copying a compacted log, or has to begin again. It has no clock and does no
+//! Decides whether a follower can continue replicating a compacted log or must start over. It uses no clock and does no
 //! I/O.
 //!
-//! The leader removes a tombstone after `delete.retention.ms`. A follower that was away for longer may have the value
-//! and never get the tombstone. It cannot tell which records it has missed, so it copies the whole log again. No
-//! replica removes tombstones while another one is online and out of sync, so a slow copy misses none.
+//! The leader removes a tombstone after `delete.retention.ms`. A follower that was offline for longer may hold the
+//! deleted value and never receive its tombstone. It cannot tell which records it missed, so it re-replicates the whole
+//! log. No replica removes tombstones while another replica is online and out of sync, so a slow follower misses none.
 
 use std::time::Duration;
 
@@ -11,32 +11,36 @@ use tidegate_model::metadata::history::Tombstone;
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-/// How long a replica can be sure that it gets the tombstones of all its values. After a start it cannot.
+/// Tracks until when a follower of a compacted log can be sure that the leader has removed no tombstone that the
+/// follower still needs. There is no such guarantee after a restart.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
     sure_until: Option<Instant>,
-    /// It is also sure while its node stays online under this metadata entry.
+    /// Identifies the node's online period by the index of the metadata entry that started it. While that period lasts,
+    /// other replicas keep the tombstones that this replica needs.
     sure_while: Option<u64>,
-    /// The epoch in which a first copy has begun, until the replica has all records. Another leader may have compacted
-    /// further.
+    /// The leader epoch in which this replica started copying the log from scratch, if it has not caught up yet. It
+    /// must catch up in that epoch, because another leader may have compacted further.
     copying_in: Option<LeaderEpoch>,
-    /// The last tombstone that was removed when the replica was empty. It has never got the value.
+    /// The last tombstone that had been removed while this replica was still empty. The replica does not need it,
+    /// because it never received the deleted value.
     pub(super) copied_after: Option<Tombstone>,
 }
 
-/// A replica when its leader has answered a fetch.
+/// A replica's state when a fetch response arrives.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Fetch {
     pub(super) at: Instant,
     pub(super) epoch: LeaderEpoch,
     pub(super) online_since: Option<u64>,
     pub(super) is_empty: bool,
-    /// Whether it has reached the leader's high watermark.
+    /// Whether the replica has reached the leader's high watermark.
     pub(super) has_all: bool,
 }
 
 impl Continuity {
-    /// Notes a fetch. Returns whether the leader still has each tombstone that the replica lacks.
+    /// Records a fetch response. Returns whether the leader still has every tombstone that this replica has yet to
+    /// copy.
     pub(super) fn note(&mut self, fetch: Fetch, delete_retention: Duration) -> bool {
         if fetch.is_empty || fetch.has_all {
             self.sure_until = fetch.at.checked_add(delete_retention);
@@ -56,8 +60,8 @@ impl Continuity {
     }
 }
 
-/// Whether compaction has removed records from the batches that follow `log_end`. Only those below the leader's high
-/// watermark count, so a replica that is in sync never finds any.
+/// Whether compaction has removed records from the fetched batches that follow `log_end`. Only batches below the
+/// leader's high watermark are checked, so the result is always false for an in-sync replica.
 pub(super) fn lacks_records<'b>(
     headers: impl IntoIterator<Item = &'b BatchHeader>,
     log_end: Offset,

@@ -1,4 +1,4 @@
-//! Copies the log of a partition's leader for as long as the leader's epoch lasts.
+//! The follower task, which replicates a partition's log from its leader for the duration of one leader epoch.
 //!
 //! ```text
 //!   last epoch ──> leader: where does it end? ──> truncate ──> fetch ──> append, sync ─┐
@@ -9,7 +9,7 @@
 //! this log, so the leader can move its high watermark. Small appends of all partitions share a sync of the journal.
 //!
 //! Records below the high watermark were acknowledged. A follower keeps them, whatever its leader says, unless an
-//! unclean election has given them up.
+//! unclean election has discarded them.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -37,28 +37,29 @@ use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
 use crate::partition::{LatestRole, Partition, PartitionOffsets};
 use crate::peer::replication::{FollowerProblem, KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse};
 
-/// The first pause after a failed call.
+/// The initial backoff after a failed request to the leader.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// The longest pause after a failed call, and the pause after an error of this node's log.
+/// The maximum backoff after a failed request to the leader, and the backoff after an error in the local log.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// The longest hand-over of a removed replica. The node opens no logs meanwhile.
+/// How long a replica that a reassignment has removed may take to transfer its leadership. The time is short, because
+/// the node opens no logs meanwhile.
 const RETIREMENT_MAX: Duration = Duration::from_secs(1);
 
-/// How long a follower waits for other trims before it begins again.
+/// How long a follower waits for its turn to delete old records, which partitions do one at a time, before it retries.
 const TRIM_WAIT: Duration = Duration::from_secs(60);
 
-/// Why copying has stopped. It begins again after a pause.
+/// Why replication was interrupted. The follower retries after a pause.
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
     #[error(transparent)]
     Call(#[from] Interrupted),
-    #[error("the node does not lead the partition in this epoch")]
+    #[error("cannot replicate from the node: it does not lead in this leader epoch, or sent no usable response")]
     NotLeading,
     #[error("a batch from the leader is damaged: {0}")]
     Batch(#[from] BatchError),
-    #[error("a batch from the leader has the epoch {0}, which had not begun at its offset")]
+    #[error("a batch from the leader is damaged: it claims leader epoch {0}, which had not begun at its offset")]
     Epoch(i32),
     #[error(
         "the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps"
@@ -71,29 +72,31 @@ enum FollowError {
 }
 
 impl Partition {
-    /// Gives the partition another role, or its leader other in-sync replicas. An assignment of an older epoch changes
-    /// nothing.
+    /// Makes the replica leader or follower, or updates its in-sync replicas. Assignments from older epochs are
+    /// ignored.
     pub(crate) async fn set_role(self: &Arc<Self>, assignment: Assignment) {
         // A partition that was closed needs no role.
         let _ = self.mailbox.send(Message::Assign(assignment.clone())).await;
         self.follow(&assignment);
     }
 
-    /// Gives a replica that a move has removed its last role. It follows no new leader.
+    /// Tells a replica that was reassigned away from this node who the new leader is, so that it can hand over its
+    /// leadership. The replica does not start following that leader.
     pub(crate) async fn retire(&self, last: Assignment) {
         // A partition that was closed needs no role.
         let _ = self.mailbox.send(Message::Assign(last)).await;
     }
 
-    /// Lets a retired replica finish its [hand-over](super::hand_over) before it is closed.
+    /// Waits until a replica that a reassignment has removed has [handed over](super::hand_over) its leadership, so
+    /// that it can be closed.
     pub(crate) async fn until_retired(&self, last: RoleChange) {
         let mut offsets = self.watch();
         // An error means that the partition is closed.
         let _ = tokio::time::timeout(RETIREMENT_MAX, offsets.wait_for(|now| !last.is_later_than(now.role))).await;
     }
 
-    /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes
-    /// on until then.
+    /// Starts replicating from the assigned leader once the leader change takes effect. Until then, replication from
+    /// the previous leader continues.
     pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
         let mut current = self.latest_role.lock();
         // A replica that was removed and added again has to tell its leader that it has kept its log.
@@ -130,10 +133,10 @@ impl Partition {
     }
 }
 
-/// The follower of one leader in one epoch.
+/// The state of the task that replicates a partition from its leader during one leader epoch.
 #[derive(Debug)]
 struct Follower {
-    /// Weak, because a partition is closed when its last handle is dropped.
+    /// The local replica. The reference is weak, because a partition is closed when its last handle is dropped.
     partition: Weak<Partition>,
     topic: TopicId,
     leader: NodeId,
@@ -143,7 +146,7 @@ struct Follower {
 }
 
 impl Follower {
-    /// Copies the leader's log until the partition is closed. The caller aborts the task when the role changes.
+    /// Copies the leader's log until the partition is closed. The caller aborts the task when the leadership changes.
     async fn run(self) {
         let mut backoff = BACKOFF_MIN;
         let mut problem = None;
@@ -153,7 +156,7 @@ impl Follower {
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
             problem = self.report(&error);
 
-            // After one lost message the leader can still hand over.
+            // Do not report a single lost message as an interruption, because the leader can still hand over.
             if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
                 // The next attempt finds out whether the partition is closed.
                 let _ = self.tell(Message::Interrupted(Some(self.epoch))).await;
@@ -168,7 +171,7 @@ impl Follower {
         }
     }
 
-    /// Raises the fault that an error shows. Returns what the leader has to be told.
+    /// Raises the health fault that `error` indicates, if any. Returns the problem to report to the leader.
     fn report(&self, error: &FollowError) -> Option<FollowerProblem> {
         let partition = self.partition().ok()?;
         match error {
@@ -187,7 +190,7 @@ impl Follower {
         None
     }
 
-    /// Returns when an error occurs.
+    /// Replicates from the leader until an error occurs.
     async fn copy(
         &self,
         backoff: &mut Duration,
@@ -202,7 +205,7 @@ impl Follower {
         let mut known = KnownOffsets::default();
         let mut lacks_producers = self.partition()?.is_out_of_sync();
         loop {
-            // The next report may make this replica join the in-sync replicas.
+            // Copy the producer state now, because the next fetch may make this replica join the in-sync replicas.
             if lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
                 self.copy_producers().await?;
                 lacks_producers = false;
@@ -220,8 +223,9 @@ impl Follower {
         }
     }
 
-    /// Waits until a throttled replica may begin. One that lacks no record takes no turn, because its fetch may wait at
-    /// the leader.
+    /// In a throttled reassignment, waits for this replica's turn to make its first fetch. Returns `None` immediately
+    /// if there is no throttle or the replica has nothing to copy, because its idle fetch would keep other replicas
+    /// waiting.
     async fn acquire_permit(&self) -> Result<Option<ThrottlePermit>, FollowError> {
         let permit = self.partition().map(|partition| partition.context.links.permit(partition.id()))?;
         let Some(permit) = permit else { return Ok(None) };
@@ -266,7 +270,7 @@ impl Follower {
         }
     }
 
-    /// Takes the idempotency keys and producers of the batches that the leader has deleted or compacted.
+    /// Fetches the idempotency keys and producer state for batches that the leader has deleted or compacted.
     async fn copy_producers(&self) -> Result<(), FollowError> {
         let Received { response, batches: state, memory: _memory } = self.call(ReplicaCall::Producers).await?;
         let is_taken = match response {
@@ -278,8 +282,8 @@ impl Follower {
         if is_taken { Ok(()) } else { Err(FollowError::NotLeading) }
     }
 
-    /// Copies the next batches. Returns whether the log has skipped offsets. The turn ends when the throttle has
-    /// counted the batches.
+    /// Copies the next batches, and returns whether they skipped any offsets. The throttle permit is released once the
+    /// batches are counted against the throttle.
     async fn fetch(
         &self,
         known: &mut KnownOffsets,
@@ -332,7 +336,7 @@ impl Follower {
         *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };
         self.follow_offsets(log_start, high_watermark).await?;
 
-        // The leader may wait for a replica that has reached the high watermark.
+        // Do not throttle a replica that has reached the high watermark, because acknowledgements may wait for it.
         let old_bytes = if log_end < high_watermark { bytes } else { 0 };
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), old_bytes))?;
         *permit = None;
@@ -340,20 +344,24 @@ impl Follower {
         Ok(has_gaps)
     }
 
-    /// Removes the open transactions if compaction may have removed one of their markers. Returns whether it has.
+    /// Handles an offset gap in the fetched `batches`, where compaction may have removed the marker of a transaction
+    /// that is still open in this replica. Truncates the log to before its open transactions, so that those offsets are
+    /// fetched again. Returns whether it truncated.
     async fn go_back_for_gap(&self, batches: Vec<SequencedBatch>) -> Result<bool, FollowError> {
         self.with_log(None, move |log| log.go_back_for_gap(&batches)).await
     }
 
-    /// Removes all records, so that the log is copied anew.
+    /// Removes all records, so that the log is re-replicated.
     async fn begin_again(&self, log_start: Offset) -> Result<(), FollowError> {
-        tracing::warn!(partition = %self.partition()?.id(), "the replica may have deleted values, and is copied anew");
+        tracing::warn!(partition = %self.partition()?.id(), "the replica may lack tombstones; re-replicating it");
         metrics::counter!("tidegate_replicas_discarded_total").increment(1);
         self.with_log(None, move |log| log.begin_at(log_start)).await
     }
 
-    /// Asks the leader about an old batch that is the last one and begins an epoch. No CRC covers the epoch. If another
-    /// batch has one that is too high, the next batch shows that.
+    /// Detects a corrupt leader epoch in the last fetched batch, because the CRC does not cover that field. If the
+    /// batch is below the high watermark and starts a new epoch, this asks the leader where that epoch starts, and
+    /// fails on a mismatch. Earlier batches need no such request, because the next batch reveals an epoch that is too
+    /// high.
     async fn check_last_epoch(&self, batches: &[SequencedBatch], high_watermark: Offset) -> Result<(), FollowError> {
         let mut headers = batches.iter().rev().map(|batch| &batch.header);
         let Some(last) = headers.next().filter(|last| last.last_offset() < high_watermark) else { return Ok(()) };
@@ -367,8 +375,9 @@ impl Follower {
         if begins_at > last.last_offset() { Err(FollowError::Epoch(last.leader_epoch)) } else { Ok(()) }
     }
 
-    /// Adds an empty batch at each end of an epoch that compaction has removed. Otherwise the gap would count for the
-    /// next epoch, and this replica would later tell a follower that its epoch has ended earlier.
+    /// Inserts an empty batch wherever compaction has removed the last records of a leader epoch. Without that batch,
+    /// the missing offsets would be attributed to the next epoch, and this replica, as a future leader, would report
+    /// too low an end offset for the epoch.
     async fn with_epoch_ends(
         &self,
         batches: Vec<SequencedBatch>,
@@ -377,8 +386,8 @@ impl Follower {
         let mut last_epoch = LogEnd::below(end, &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
         let mut all = Vec::with_capacity(batches.len());
         for batch in batches {
-            // The last epoch to end at an offset is asked for first. The earliest one has the records before that
-            // offset.
+            // Epochs are queried from newest to oldest. If several end at the same offset, the oldest wins, because it
+            // contains the records before that offset.
             let mut ends = BTreeMap::new();
             let mut later = batch.header.leader_epoch;
             while batch.header.first_offset() > end && later > last_epoch {
@@ -429,7 +438,7 @@ impl Follower {
         self.with_log(synced, move |log| log.append_aged(&batches, age_ms)).await
     }
 
-    /// Takes the leader's high watermark, and removes the records that the leader has removed.
+    /// Adopts the leader's high watermark, and deletes the local records below the leader's log start offset.
     async fn follow_offsets(&self, log_start: Offset, high_watermark: Offset) -> Result<(), FollowError> {
         let partition = self.partition()?;
         let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
@@ -453,7 +462,8 @@ impl Follower {
         self.partition.upgrade().ok_or(FollowError::Closed)
     }
 
-    /// Runs `job` on the log, unless the partition has got another role.
+    /// Runs `job` on the local log. If the leader epoch has changed since this follower started, returns an error
+    /// without running it.
     async fn with_log<T: Send + 'static>(
         &self,
         synced: Option<SyncedAppend>,

@@ -1,10 +1,11 @@
-//! Decides when a replica takes its next role. It has no clock and does no I/O.
+//! Delays a replica's role change so that a planned leader change fails no written appends. It uses no clock and does
+//! no I/O.
 //!
-//! If the leadership moves away from a node that is online, that node takes no more appends, but leads until its
-//! followers have its whole log. They follow it until then. So the appends that it has written are acknowledged, and
-//! the next leader has them.
+//! When leadership moves away from an online node, that node stops accepting appends but keeps leading until its
+//! followers have its whole log. The followers keep fetching from it until then. As a result, the appends that it has
+//! written are acknowledged, and the next leader has them.
 //!
-//! This is safe, because any node may learn of a new leader late.
+//! The delay is safe, because the protocol already allows any node to learn of a new leader late.
 
 use std::time::Duration;
 
@@ -15,28 +16,32 @@ use tokio::time::Instant;
 use super::high_watermark::PartitionOffsets;
 use crate::partition::role::{Assignment, RoleChange};
 
-/// The longest time for which a role is put off. The followers may have to copy an append of 32 MiB, which takes 2.7 s
-/// at 100 Mbit/s.
+/// How long a leader change may be delayed so that the followers can catch up with the old leader. They may have to
+/// copy a 32 MiB append, which takes 2.7 s at 100 Mbit/s.
 pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
-/// The assignment that a replica has not taken yet.
+/// A leader change that this replica delays until the followers have copied the old leader's whole log.
 #[derive(Debug, Default)]
 pub(crate) struct HandOver {
     next: Option<Assignment>,
     deadline: Option<Instant>,
-    /// The epoch in which copying has stopped: its leader cannot be reached, or leads no more.
+    /// The leader epoch in which replication stopped because the leader is unreachable or no longer leads.
     pub(crate) interrupted: Option<LeaderEpoch>,
 }
 
 impl HandOver {
-    /// Takes an assignment, unless one of a later epoch waits.
+    /// Stores the replica's next assignment as leader or follower. It is ignored if an assignment from a later epoch is
+    /// already pending.
     pub(crate) fn push(&mut self, assignment: Assignment) {
         self.next =
             Some(self.next.take().filter(|next| next.role.is_later_than(assignment.role)).unwrap_or(assignment));
     }
 
-    /// The assignment, if its time has come. `is_fenced` gets the current leader. If that is this node, it gets `None`,
-    /// and answers whether its followers cannot acknowledge any more.
+    /// Returns the replica's pending assignment as leader or follower, or `None` while it is delayed so that the
+    /// followers can finish copying the old leader's log.
+    ///
+    /// The delay ends early if `is_fenced` returns true. A follower calls it with its leader's id to ask whether that
+    /// node is fenced. The leader calls it with `None` to ask whether its followers can no longer acknowledge appends.
     pub(crate) fn take(
         &mut self,
         offsets: &PartitionOffsets,
@@ -64,12 +69,12 @@ impl HandOver {
         self.next.take()
     }
 
-    /// The error of appends, if the next role refuses them.
+    /// The error with which new appends are rejected if this node will not be the leader after the pending change.
     pub(crate) fn refusal(&self, offsets: &PartitionOffsets) -> Option<Error> {
         self.next.as_ref().filter(|next| next.role.is_later_than(offsets.role))?.role.refusal()
     }
 
-    /// When a role that is put off begins at the latest.
+    /// The latest time at which the pending leader change takes effect.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadline
     }

@@ -1,12 +1,12 @@
-//! The high watermark: the offset below which records can be read and are acknowledged.
+//! Computes the high watermark, the offset below which records are acknowledged and can be read.
 //!
 //! ```text
 //!   log_start ≤ last_stable ≤ high_watermark ≤ log_end
 //! ```
 //!
-//! The high watermark is the smallest end of the logs of all in-sync replicas. With `durability=fsync` the synced end
-//! of a log counts, with `durability=replicated` its end. It does not move while fewer replicas than
-//! `min.insync.replicas` are in sync.
+//! The high watermark is the smallest log end among the in-sync replicas. With `durability=fsync`, only the synced part
+//! of each log counts; with `durability=replicated`, the whole log counts. The high watermark does not advance while
+//! fewer than `min.insync.replicas` replicas are in sync.
 
 use tidegate_storage::{LogReader, StableEnds};
 use tidegate_types::topic_config::Durability;
@@ -17,37 +17,39 @@ use super::in_sync::{FollowerOffsets, InSync, InSyncContext, OwnOffsets, Proposa
 use crate::partition::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
-/// The offsets of one partition, and the role of this node's copy.
+/// A partition's offsets, and whether this node's replica is the leader or a follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PartitionOffsets {
     /// Records below this offset can be read.
     pub(crate) high_watermark: Offset,
-    /// Each transaction with records below this offset has its marker below the high watermark.
+    /// The last stable offset: every transaction with records below it has its marker below the high watermark.
     pub(crate) last_stable: Offset,
-    /// The offset after the last plain or committed record below `last_stable`.
+    /// The offset after the last non-transactional or committed record below `last_stable`.
     pub(crate) records_end: Offset,
-    /// From this offset up to `last_stable`, a reader needs no batch. A log without transactions also sends its empty
-    /// batches, because older clients expect a batch for each offset.
+    /// The offset after the last batch that must be sent to `read_committed` readers, which can skip from here to
+    /// `last_stable`. In a log without transactions, empty batches are sent too, because older clients expect a batch
+    /// for each offset.
     pub(crate) batches_end: Offset,
-    /// Where a reader at `latest` begins: `last_stable`, or what that will be when the leader knows its end.
+    /// Where a reader that asks for `latest` starts: `last_stable`, or the value that it will have once a new leader
+    /// has established its high watermark.
     pub(crate) latest_start: Offset,
     /// The offset of the next record.
     pub(crate) log_end: Offset,
     /// Records below this offset are on the disk.
     pub(crate) synced_end: Offset,
     pub(crate) role: RoleChange,
-    /// The end of the log when the role began.
+    /// The log end offset when this replica became leader or follower in the current epoch.
     pub(crate) role_start: Offset,
     /// How often a repair has shortened the log since it was opened. Readers may have read the removed records.
     pub(crate) repairs: u32,
-    /// Whether this follower has removed the records that the leader of its epoch does not have.
+    /// Whether this follower has removed the records that its current leader does not have.
     pub(crate) is_matched: bool,
-    /// Whether this leader is replaced while its disk stalls. It cannot hand over, and it cannot take its next role
-    /// yet.
+    /// Whether this leader was replaced while its disk is stalled, so that it can neither finish replicating its log
+    /// nor become a follower yet.
     pub(crate) is_abandoned: bool,
-    /// Whether this node leads, and [`Assignment::is_under_min_isr`] holds.
+    /// Whether this node leads the partition with too few in-sync replicas; see [`Assignment::is_under_min_isr`].
     pub(crate) is_under_min_isr: bool,
-    /// `None` unless this node leads the partition and has followers.
+    /// A summary of the followers' progress; `None` unless this node leads the partition and has followers.
     pub(crate) followers: Option<FollowerOffsets>,
 }
 
@@ -61,20 +63,21 @@ impl PartitionOffsets {
         Self { last_stable, records_end, batches_end, latest_start, ..self }
     }
 
-    /// Whether the role is in effect. A new leader first waits for its followers, until all records can be read that an
-    /// earlier leader has acknowledged. If it has too few of them, it serves the records below the high watermark that
-    /// it knows.
+    /// Whether the replica is ready to act as leader or follower. A new leader first waits for its followers, until
+    /// every record acknowledged by an earlier leader is readable. If it has too few followers, it stops waiting and
+    /// serves the records below the high watermark that it knows.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_complete() || self.is_under_min_isr
     }
 
-    /// As [`PartitionOffsets::is_ready`], but a leader with too few followers goes on waiting.
+    /// Like [`PartitionOffsets::is_ready`], but a new leader counts only once all previously acknowledged records are
+    /// readable, even if it has too few followers.
     pub(crate) fn is_complete(&self) -> bool {
         !matches!(self.role, RoleChange::Leading { .. }) || self.known_end().is_some()
     }
 
-    /// The high watermark of a leader, if all acknowledged records are below it. A new leader needs enough followers to
-    /// find that out.
+    /// The leader's high watermark, or `None` until it has reached the log end offset that the leader had when elected.
+    /// Until then, records that an earlier leader acknowledged may lie above it.
     pub(crate) fn known_end(&self) -> Option<Offset> {
         (self.high_watermark >= self.role_start).then_some(self.high_watermark)
     }
@@ -84,12 +87,12 @@ impl PartitionOffsets {
         self.followers.is_none() && self.role.refusal().is_none()
     }
 
-    /// Whether this replica has the records that the leader of `epoch` has below `end`.
+    /// Whether this replica matches the log of `epoch`'s leader up to `end`.
     pub(crate) fn has_records(&self, epoch: LeaderEpoch, end: Offset) -> bool {
         self.role.epoch() == Some(epoch) && (self.is_matched || self.is_serving()) && self.log_end >= end
     }
 
-    /// Whether the followers of `epoch` copy from this replica.
+    /// Whether this replica serves fetches from followers as the leader of `epoch`.
     pub(super) fn is_source(&self, epoch: LeaderEpoch) -> bool {
         self.role == RoleChange::Leading { epoch } && !self.is_abandoned
     }
@@ -100,7 +103,7 @@ impl PartitionOffsets {
     }
 }
 
-/// Calculates the high watermark of a partition from what its replicas have.
+/// Calculates a partition's high watermark from the log end offsets of its replicas.
 #[derive(Debug)]
 pub(crate) struct HighWatermark {
     durability: Durability,
@@ -109,8 +112,8 @@ pub(crate) struct HighWatermark {
 }
 
 impl HighWatermark {
-    /// The high watermark of a log that is synced up to its end. If there are other replicas, it rises when they have
-    /// reported their logs.
+    /// Creates the high watermark for a log that is fully synced to disk. If there are other replicas, it advances once
+    /// they have reported their log end offsets.
     pub(crate) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
         let role = assignment.role;
         let role_start = log_end;
@@ -136,12 +139,12 @@ impl HighWatermark {
         high_watermark
     }
 
-    /// Continues after a repair: the log is synced up to its end, which may be earlier than before. A leader with
-    /// followers then resigns.
+    /// Resumes after an automatic repair, which leaves the log fully synced but possibly shorter. A leader resigns if
+    /// the repair removed records that a follower or a reader may have seen.
     pub(crate) fn reset(&mut self, log_end: Offset) {
         let high_watermark = self.offsets.high_watermark.min(log_end);
         let role_start = self.offsets.role_start.min(log_end);
-        // Followers or readers may have the removed records. Other records at their offsets need another epoch.
+        // Followers or readers may have seen the removed records, so their offsets may be reused only in a new epoch.
         let seen_end = if self.followers.has_any() { self.offsets.log_end } else { self.offsets.high_watermark };
         let role = match self.offsets.role {
             RoleChange::Leading { epoch } if log_end < seen_end => RoleChange::Following { leader: None, epoch },
@@ -160,7 +163,7 @@ impl HighWatermark {
         self.update();
     }
 
-    /// Begins another role, or another epoch.
+    /// Makes the replica leader or follower as `assignment` says, or starts a new leader epoch.
     pub(crate) fn begin(&mut self, assignment: &Assignment) {
         self.offsets = PartitionOffsets {
             role: assignment.role,
@@ -173,46 +176,47 @@ impl HighWatermark {
         self.set_replicas(assignment);
     }
 
-    /// Takes the replicas that the metadata has for the current role.
+    /// Updates the replica set from the metadata when the leadership has not changed.
     pub(crate) fn set_replicas(&mut self, assignment: &Assignment) {
         self.followers.assign(assignment);
         self.offsets.is_under_min_isr = assignment.is_under_min_isr && assignment.role.refusal().is_none();
         self.update();
     }
 
-    /// Takes the ends that a follower has reported.
+    /// Records the log ends that a follower has reported.
     pub(crate) fn set_replica(&mut self, follower: OnlineNode, report: FollowerReport) {
         self.followers.report(follower, report);
         self.update();
     }
 
-    /// The number of in-sync replicas and their minimum, if there are too few.
+    /// The actual and the required number of in-sync replicas, if there are too few.
     pub(crate) fn shortage(&self) -> Option<(usize, usize)> {
         self.followers.shortage()
     }
 
-    /// Whether the high watermark stands still until the metadata changes.
+    /// Whether the high watermark cannot advance, because too few replicas are in sync or the leader has yet to confirm
+    /// its in-sync replicas to the controller.
     pub(crate) fn is_blocked(&self) -> bool {
         self.followers.is_blocked()
     }
 
-    /// Whether the leader has enough in-sync replicas, and has yet to confirm them.
+    /// Whether the leader has enough in-sync replicas, but must confirm them to the controller before it acknowledges
+    /// writes.
     pub(crate) fn awaits_confirmation(&self) -> bool {
         self.is_blocked() && self.shortage().is_none()
     }
 
-    /// Takes the high watermark that the replica had before its start.
+    /// Restores the high watermark that was saved before the node restarted.
     pub(crate) fn restore(&mut self, high_watermark: Offset) {
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark);
     }
 
-    /// The followers that the high watermark waits for.
+    /// The followers that the high watermark waits for: those that are in sync or are being added to the ISR.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.followers.awaited()
     }
 
-    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
-    /// happens before.
+    /// Decides whether followers should leave or join the in-sync replicas. Also returns when the next review is due.
     pub(crate) fn review(
         &mut self,
         review: InSyncContext<'_>,
@@ -229,8 +233,9 @@ impl HighWatermark {
         )
     }
 
-    /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated
-    /// its log. Its records before the leader's `log_start` may still be other ones.
+    /// On a follower, raises the high watermark to the leader's, capped at the local log end. Call this only after
+    /// truncating the records that the leader lacks. The log counts as matching the leader's only once the records
+    /// below the leader's `log_start` are deleted too, because they may differ from what the leader had.
     pub(crate) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
         self.offsets.is_matched |= self.followers.log_start >= log_start.get();
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
@@ -249,12 +254,13 @@ impl HighWatermark {
         }
     }
 
-    /// Whether records wait for a sync: they were written before the topic's durability changed to `fsync`.
+    /// Whether the topic has `durability=fsync` and some written records are not synced to disk yet, for example
+    /// because the durability has just been changed.
     pub(crate) fn needs_sync(&self) -> bool {
         self.durability == Durability::Fsync && self.offsets.synced_end < self.offsets.log_end
     }
 
-    /// Takes the new ends of this node's log. Only a follower's log may be truncated.
+    /// Records the local log's new end and synced end. Only a follower's log may shrink.
     pub(crate) fn advance(&mut self, log_end: Offset, synced_end: Offset) {
         let before = self.offsets;
         let has_grown = before.log_end <= log_end && before.synced_end <= synced_end && synced_end <= log_end;
@@ -264,12 +270,12 @@ impl HighWatermark {
         self.update();
     }
 
-    /// Takes the start of this node's log.
+    /// Records the local log's start offset.
     pub(crate) fn set_log_start(&mut self, log_start: Offset) {
         self.followers.log_start = log_start.get();
     }
 
-    /// Takes the topic's new durability. Records that could be read before can still be read.
+    /// Applies the topic's new durability. Records that were readable stay readable.
     pub(crate) fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
         self.update();

@@ -1,4 +1,5 @@
-//! Which of its records a follower keeps: those that were acknowledged, unless it may have missed their tombstones.
+//! Decides which records a follower must keep. A follower normally keeps all acknowledged records. If it may have
+//! missed tombstones that compaction has since removed, it discards its log and re-replicates it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +12,13 @@ use tokio::time::Instant;
 use super::continuity::Fetch;
 use crate::partition::Partition;
 
-/// The last epochs in a follower's list. No batch can confirm an epoch without records, so such an entry may be wrong.
+/// The last entries in a follower's leader epoch list. An epoch without records cannot be checked against a batch, so
+/// its entry may be wrong.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LastEpochs {
-    /// The epoch of the last record.
+    /// The leader epoch of the last record.
     pub(super) written: Option<LeaderEpoch>,
-    /// The last epoch that is not later than the current one.
+    /// The last entry in the log's leader epoch list that is not later than the partition's current leader epoch.
     pub(super) begun: Option<LeaderEpoch>,
 }
 
@@ -28,12 +30,14 @@ impl LastEpochs {
 }
 
 impl Partition {
-    /// The offset below which no leader can take records from this replica, whose last epoch is `last_epoch`.
+    /// The offset below which this follower refuses to truncate its log. Normally this is the high watermark, which
+    /// protects acknowledged records. It is 0 if an unclean election happened after the replica's `last_epoch`, because
+    /// that election may have discarded acknowledged records.
     pub(super) fn kept_below(&self, last_epoch: Option<LeaderEpoch>) -> Offset {
         if self.unclean_epoch() > last_epoch { Offset::ZERO } else { self.offsets().high_watermark }
     }
 
-    /// The epoch of the last unclean election.
+    /// The leader epoch of the last unclean election.
     pub(super) fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         let image = Arc::clone(&self.context.metadata.borrow().image);
         image.topic(self.id.topic.as_str())?.partition(self.id.partition)?.election.unclean_epoch
@@ -45,8 +49,8 @@ impl Partition {
         state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
     }
 
-    /// Notes a fetch from the leader of `epoch`. Returns whether that leader still has each tombstone which this
-    /// replica lacks.
+    /// Records a fetch response from the leader of `epoch`. Returns whether that leader still has every tombstone that
+    /// this replica has yet to copy.
     pub(super) fn note_fetch(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset) -> bool {
         let log_end = self.offsets().log_end;
         let fetch = Fetch {
@@ -60,8 +64,8 @@ impl Partition {
         self.continuity.lock().note(fetch, retention)
     }
 
-    /// Whether this replica may have values whose tombstones the others have removed while it was offline. It must
-    /// neither serve readers nor join the in-sync replicas.
+    /// Whether this replica may still hold deleted values, because the other replicas compacted away their tombstones
+    /// while it was offline. If so, it must neither serve readers nor join the in-sync replicas.
     pub(crate) fn may_have_deleted_values(&self) -> bool {
         let Some(removed) = self.last_removed_tombstone() else { return false };
         let copied_after = &mut self.continuity.lock().copied_after;

@@ -1,10 +1,11 @@
-//! The follower's side of replication: one session with each node that leads partitions which this node follows.
+//! The follower's side of replication sessions. This node has one session with each node that it replicates from.
 //!
-//! A session has one exchange waiting at the leader. New calls go out in a second one, and the leader then answers the
-//! first. If an exchange fails, results may be lost, so all calls fail and a new session begins.
+//! An exchange is one request and its response, and carries the calls for many partitions. A session keeps one exchange
+//! waiting at the leader. New calls are sent in a second exchange, which makes the leader respond to the first. If an
+//! exchange fails, results may be lost, so all calls fail and a new session starts.
 //!
-//! A session waits for nothing but its leader. A follower may keep batches while it makes another call, because the
-//! result of that call needs no credit.
+//! A session waits only for its leader. A follower may hold received batches while it makes another call, because that
+//! call's result needs no flow-control credit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -30,28 +31,29 @@ use crate::peer::replication::{
     SessionId,
 };
 
-/// The timeout of an exchange.
+/// The timeout of one replication request from a follower node to a leader.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
-/// The pause before a new session.
+/// The pause before a follower starts a new replication session after the previous one has failed.
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
-/// The bytes of a node that are received and not yet written. Each other node gets an equal part as its window, which
-/// its last results may exceed.
+/// The node's limits on replicated bytes that are received but not yet written, for in-sync replicas and for replicas
+/// that are catching up. Each is divided equally into one flow-control window per leader, which the last batches
+/// received may exceed.
 const RECEIVED_BYTES: ByTraffic<usize> = [64 << 20, 32 << 20];
-/// The smallest window.
+/// The minimum flow-control window per leader: the bytes that it may send before the follower has written them.
 const WINDOW_BYTES_MIN: usize = 2 << 20;
 
-/// The session of a call has ended without its result.
+/// The replication session ended before the call got its result.
 #[derive(Debug, thiserror::Error)]
-#[error("the session with the leader has ended")]
+#[error("the replication session with the leader has ended")]
 pub(super) struct Interrupted;
 
-/// The result of a call.
+/// The leader's response to a follower's request for one partition.
 #[derive(Debug)]
 pub(super) struct Received {
     pub(super) response: ReplicaResponse,
-    /// Stored batches.
+    /// The fetched record batches, as stored in the leader's log.
     pub(super) batches: Bytes,
-    /// Counts the batches in the window of their leader. Drop it when they are written.
+    /// Counts the batches against the flow-control window for their leader. Drop it once they are written.
     pub(super) memory: Permit,
 }
 
@@ -61,12 +63,12 @@ struct Call {
     reply: oneshot::Sender<Received>,
 }
 
-/// The way to one leader.
+/// The handle for sending replication calls to one leader.
 #[derive(Debug, Clone)]
 pub(super) struct Link(mpsc::Sender<Call>);
 
 impl Link {
-    /// Makes a call. A fetch returns only when the leader has something to tell.
+    /// Sends a call and waits for its result. A fetch returns only when the leader has new records or offsets.
     pub(super) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
         let (reply, result) = oneshot::channel();
         self.0.send(Call { request, reply }).await.map_err(|_| Interrupted)?;
@@ -74,7 +76,7 @@ impl Link {
     }
 }
 
-/// What the sessions of a node share.
+/// The state shared by all of this node's replication sessions.
 #[derive(Debug, Clone)]
 struct Shared {
     transport: Arc<dyn Transport>,
@@ -83,10 +85,10 @@ struct Shared {
     metadata: watch::Receiver<VersionedImage>,
 }
 
-/// The batches of one leader that are not written yet, also those of earlier sessions. The credit bounds them.
+/// The bytes received from one leader and not yet written, including earlier sessions. Flow-control credit limits them.
 type UnwrittenBytes = ByTraffic<Limit>;
 
-/// The follower's state of one session.
+/// The follower's side of a replication session with one leader node.
 struct Session<'s> {
     waiting: HashMap<u64, oneshot::Sender<Received>>,
     received_bytes: ByTraffic<u64>,
@@ -94,7 +96,7 @@ struct Session<'s> {
 }
 
 impl Session<'_> {
-    /// The credit that fills the windows, if this node can have so many `leaders`.
+    /// How many more bytes the leader may send, when the memory for unwritten batches is divided among `leaders` nodes.
     fn credit(&self, leaders: usize) -> ByTraffic<Credit> {
         std::array::from_fn(|traffic| {
             let window = WINDOW_BYTES_MIN.max(RECEIVED_BYTES[traffic] / leaders.max(1));
@@ -103,17 +105,17 @@ impl Session<'_> {
         })
     }
 
-    /// Gives the results of a response to their callers.
+    /// Passes each partition's result in the leader's response to the follower task that is waiting for it.
     fn deliver(&mut self, response: &Bytes) -> Result<(), CallError> {
         let (results, mut rest): (Vec<CallResult>, _) = message::unframe(response)?;
         if results.is_empty() {
-            // The callers of these have got another role.
+            // Forget calls that were cancelled by a role change.
             self.waiting.retain(|_, reply| !reply.is_closed());
         }
 
         for CallResult { call, response, bytes, traffic } in results {
             if bytes > rest.len() {
-                return Err(CallError::Body("a result is longer than the response".to_owned()));
+                return Err(CallError::Body("a partition's batches extend past the end of the response".to_owned()));
             }
 
             let memory = self.unwritten[traffic as usize].overdraw(bytes);
@@ -121,7 +123,7 @@ impl Session<'_> {
             self.received_bytes[traffic as usize] += bytes as u64;
 
             if let Some(reply) = self.waiting.remove(&call) {
-                // The caller may have got another role.
+                // The call may have been cancelled by a role change.
                 let _ = reply.send(Received { response, batches, memory });
             }
         }
@@ -129,25 +131,27 @@ impl Session<'_> {
     }
 }
 
-/// The links of a node.
+/// This node's replication sessions, one for each leader node that it fetches from.
 #[derive(Debug)]
 pub(crate) struct Links {
     shared: Shared,
     links: Mutex<BTreeMap<NodeId, OpenLink>>,
-    /// By the id of the reassignment.
+    /// The rate limiter of each throttled reassignment, keyed by reassignment id.
     throttles: Mutex<BTreeMap<u64, Arc<ThrottleState>>>,
 }
 
-/// The pace at which this node copies for one throttled reassignment.
+/// This node's rate limiter for one throttled reassignment.
 #[derive(Debug)]
 struct ThrottleState {
-    /// When the bytes so far are paid for.
+    /// When the next throttled fetch may start. Each fetch moves this time forward by its size divided by the
+    /// throttle's rate.
     until: Mutex<Instant>,
-    /// The replicas that have not begun wait for it in turn.
+    /// Makes the new replicas of a throttled reassignment do their first fetch one at a time.
     first_fetch: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Lets one replica of a throttled reassignment get its first batches. Drop it when they count for the throttle.
+/// Allows one replica of a throttled reassignment to do its first fetch. Drop it once the batches are counted against
+/// the throttle.
 #[derive(Debug)]
 pub(super) struct ThrottlePermit {
     _first_fetch: OwnedMutexGuard<()>,
@@ -161,12 +165,11 @@ struct OpenLink {
 }
 
 impl Links {
-    /// The client for single calls to a node.
+    /// Returns a client for individual requests to a node, outside its replication session.
     pub(crate) fn client(&self, node: NodeId) -> Result<PeerClient, CallError> {
         self.shared.client(node)
     }
 
-    /// `node` is this node, with the id of its data directory.
     pub(crate) fn new(
         transport: Arc<dyn Transport>,
         node: NodeIdentity,
@@ -181,7 +184,7 @@ impl Links {
         self.shared.node
     }
 
-    /// The link to a leader.
+    /// Returns the handle for sending replication requests to `leader`.
     pub(super) fn to(&self, leader: NodeId) -> Link {
         let start = || {
             let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
@@ -191,8 +194,9 @@ impl Links {
         self.links.lock().entry(leader).or_insert_with(start).link.clone()
     }
 
-    /// The wait before the first fetch of a replica; `None` if it has no throttle. Without the wait, all replicas of a
-    /// reassignment would get their first batches at once.
+    /// Returns a future that waits for a replica's turn to make its first fetch in a throttled reassignment; `None` if
+    /// the replica is not throttled. Without the wait, all of the reassignment's replicas would get their first batches
+    /// at once.
     pub(super) fn permit(&self, id: &TopicPartition) -> Option<impl Future<Output = ThrottlePermit> + use<>> {
         let (pace, _) = self.throttle_state_of(id)?;
         Some(async move {
@@ -203,7 +207,7 @@ impl Links {
         })
     }
 
-    /// The pause after `bytes` of a throttled replica were copied.
+    /// Counts `bytes` against a reassignment's throttle, and returns the pause that keeps the replica within its rate.
     pub(super) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
         let until = self.throttle_state_of(id).filter(|_| bytes > 0).map(|(pace, rate)| {
             let mut until = pace.until.lock();
@@ -222,7 +226,8 @@ impl Links {
         self.throttle_state_of(id).is_some_and(|(pace, _)| *pace.until.lock() > now.max(Instant::now()))
     }
 
-    /// The pace and its bytes per second, while a throttled reassignment fills this node's new replica of a partition.
+    /// The throttle state and its rate in bytes per second, if a throttled reassignment is filling this node's replica
+    /// of the partition.
     fn throttle_state_of(&self, id: &TopicPartition) -> Option<(Arc<ThrottleState>, u64)> {
         let image = &self.shared.metadata.borrow().image;
         let me = self.shared.node.node_id;
@@ -239,7 +244,7 @@ impl Links {
 }
 
 impl Shared {
-    /// Runs one session after the other. A node that is not online has none.
+    /// Keeps a replication session with `leader` running while this node is online, starting a new one after a failure.
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
         let unwritten = RECEIVED_BYTES.map(|size| Limit::new(LimitKind::Replication, size).with_metrics());
@@ -252,7 +257,7 @@ impl Shared {
                 .map(|now| now.image.online_since(me));
             let Ok(Some(online_since)) = online else { return };
             if last_period.replace(online_since).is_some_and(|last| last != online_since) {
-                // These callers did not know what has happened while the node was offline.
+                // Drop the queued calls, which do not reflect what happened while the node was offline.
                 while calls.try_recv().is_ok() {}
             }
 
@@ -264,7 +269,7 @@ impl Shared {
         }
     }
 
-    /// Returns `Ok` if there will be no more calls.
+    /// Runs one session until it fails. Returns `Ok` if there will be no more calls.
     async fn session(
         &self,
         leader: NodeId,
@@ -314,7 +319,7 @@ impl Shared {
 
 #[cfg(test)]
 impl Links {
-    /// A cluster without other nodes.
+    /// Creates the replication state for a cluster that has no other nodes.
     pub(crate) fn none() -> Arc<Self> {
         let node = NodeIdentity { node_id: NodeId::new(1), store_id: uuid::Uuid::nil() };
         Self::new(Arc::new(crate::peer::NoPeers), node, watch::channel(VersionedImage::default()).1)

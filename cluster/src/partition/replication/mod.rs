@@ -1,12 +1,12 @@
-//! Copying a log from its leader to its followers, and passing the leadership on.
+//! Replicates a partition's log from the leader to its followers, and hands over leadership.
 //!
 //! | file | subject |
 //! |---|---|
 //! | [`follower`], [`link`] | copying the leader's log, in one session for each leader |
-//! | [`server`] | the leader's answers |
+//! | [`server`] | serving followers on the leader |
 //! | [`in_sync`] | the followers that the leader waits for |
-//! | [`hand_over`] | passing the leadership on |
-//! | [`kept_records`], [`continuity`] | replicas that have to be copied again |
+//! | [`hand_over`] | planned leader changes |
+//! | [`kept_records`], [`continuity`] | replicas that have to be re-replicated |
 
 pub(super) mod continuity;
 pub(super) mod follower;

@@ -1,4 +1,4 @@
-//! Answers the followers of a partition that this node leads.
+//! Serves replication requests from the followers of a partition that this node leads.
 
 use std::time::Duration;
 
@@ -14,17 +14,18 @@ use crate::peer::body::BodyPart;
 use crate::peer::replication::{FETCH_BYTES_MAX, FollowerProblem, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse};
 use crate::stored::{FileRanges, ReadRange, find};
 
-/// How long a fetch waits for records when there are only new offsets to tell.
+/// How long a fetch keeps waiting for records when the response would contain only updated offsets.
 const OFFSETS_DELAY: Duration = Duration::from_millis(50);
-/// Fewer bytes are read into memory, so that the batches of many partitions share one system call.
+/// If a follower is fewer than this many bytes behind, its batches are read into memory instead of being sent with
+/// `sendfile`, so that the batches of many partitions share one system call.
 const FILE_BYTES_MIN: u64 = 32 << 10;
-/// The largest state of producers that a follower gets: that of two million idempotency keys.
+/// The maximum size of the producer state sent to a follower, enough for two million idempotency keys.
 const PRODUCERS_BYTES_MAX: usize = 48 << 20;
 
 impl Partition {
-    /// Takes a call that `follower` has sent to the leader of `epoch`, and waits until there is something to tell.
+    /// Handles a call that `follower` has sent to the leader of `epoch`, and waits until there is something to return.
     /// Returns the response, or `None` if [`Partition::read_for_follower`] or [`Partition::producers_for_follower`] has
-    /// to make it.
+    /// to build it.
     pub(crate) async fn wait_for_follower(
         &self,
         follower: OnlineNode,
@@ -67,7 +68,8 @@ impl Partition {
                 return Ok(None);
             }
             // An epoch is usually saved with its first record, so that a failover needs no sync for an idle partition.
-            // `kept_below` has to know that an unclean election is past, and a later epoch in the list is damage.
+            // Save it now if `kept_below` must learn that an unclean election is over, or if the epoch list contains a
+            // future epoch, which is damage.
             if !(unclean_epoch..=Some(epoch)).contains(&log.last_epoch()) {
                 log.begin_epoch(epoch)?;
             }
@@ -78,8 +80,9 @@ impl Partition {
         Ok(found.await?.inspect_err(|error| self.note_damage(error))?.unwrap_or(ReplicaResponse::NotLeading))
     }
 
-    /// `reported_in` is the partition epoch from before the follower's report. The leader ignores the report of a node
-    /// that it does not know as a replica yet, so a later epoch ends the wait, and the follower reports again.
+    /// Holds a follower's fetch until the leader has new records or offsets. The wait also ends if the partition epoch
+    /// differs from `reported_in`, its value before the fetch. The follower must then report its progress again,
+    /// because the leader ignores nodes that it does not know as replicas yet.
     async fn wait_for_news(
         &self,
         epoch: LeaderEpoch,
@@ -104,7 +107,7 @@ impl Partition {
         None
     }
 
-    /// Answers a fetch, with stored batches if there are any.
+    /// Builds the response to a follower's fetch, with stored batches if there are any.
     ///
     /// # Errors
     /// [`Error::Storage`] or [`Error::Internal`] if the log cannot be read.
@@ -115,7 +118,7 @@ impl Partition {
         problem: Option<FollowerProblem>,
     ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
         let found = self.batches_for_follower(from, problem).await.inspect_err(|error| self.note_damage(error))?;
-        // Read after the batches: what a node reads that has become a follower meanwhile comes from another leader.
+        // Check the role after the read. If this node has become a follower, the batches may come from another leader.
         let now = self.offsets();
         let log_start = self.reader.log_start();
         Ok(match found {
@@ -139,7 +142,7 @@ impl Partition {
         })
     }
 
-    /// Answers [`ReplicaCall::Producers`].
+    /// Encodes the leader's producer state and idempotency keys for a follower ([`ReplicaCall::Producers`]).
     ///
     /// # Errors
     /// As [`Partition::with_log`].
@@ -153,13 +156,13 @@ impl Partition {
             return Ok((ReplicaResponse::NotLeading, None));
         }
         if state.len() > PRODUCERS_BYTES_MAX {
-            tracing::warn!(partition = %self.id, "too many idempotency keys for a follower; it knows only those of the batches that it copies");
+            tracing::warn!(partition = %self.id, "too many idempotency keys to send to a follower; it will know only the keys in the batches that it copies");
             return Ok((ReplicaResponse::Producers, None));
         }
         Ok((ReplicaResponse::Producers, Some(BodyPart::Bytes(state.into()))))
     }
 
-    /// The batches, and the offset after them. `None` if `from` has been deleted.
+    /// Reads the batches for a follower's fetch, and returns them with the next offset; `None` if `from` was deleted.
     async fn batches_for_follower(
         &self,
         from: Offset,
@@ -187,7 +190,7 @@ impl Partition {
     }
 }
 
-/// `None` if this node has no followers.
+/// The partition epoch that the leader last saw; `None` unless this node leads the partition and has followers.
 fn partition_epoch(offsets: &PartitionOffsets) -> Option<u32> {
     offsets.followers.map(|followers| followers.partition_epoch)
 }

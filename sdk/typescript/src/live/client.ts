@@ -1,4 +1,4 @@
-// The live client: subscriptions, groups, queues, producing and transactions on one socket.
+// The WebSocket client: subscriptions, consumer groups, queues, producing and transactions over one socket.
 
 import { TidegateError } from '../errors.js';
 import { type Options, settle } from '../options.js';
@@ -19,8 +19,8 @@ export class LiveClient {
   private readonly workers = new Set<Worker<LiveJob>>();
 
   /**
-   * Each server is the part of a URL before `/v1`, such as `https://example.org/events`. The first request opens the
-   * socket.
+   * `servers` are base URLs (the part before `/v1`), such as `https://example.org/events`. The socket opens with the
+   * first request.
    */
   constructor(servers: string | string[], options: Options = {}) {
     this.connection = new Connection(settle(servers, options));
@@ -28,19 +28,22 @@ export class LiveClient {
   }
 
   /**
-   * Follows a topic. Returns when the start is fixed, so that no later record is missed. Fails with a problem, or with
-   * `timeout`.
+   * Subscribes to a topic. Resolves once the start position is fixed, so no record written after that is missed.
+   * Rejects with the node's error or with `timeout`.
    */
   async subscribe(topic: string, options: SubscribeFields = {}): Promise<Subscription> {
     return this.start(new Subscription(this.connection, topic, options, (feed) => this.feeds.delete(feed)));
   }
 
-  /** Joins a consumer group. Fails with a problem, or with `timeout`. */
+  /** Joins a consumer group. Rejects with the node's error or with `timeout`. */
   async join(group: string, options: JoinOptions): Promise<Member> {
     return this.start(new Member(this.connection, group, options, (feed) => this.feeds.delete(feed)));
   }
 
-  /** Runs a handler for each record of a queue. Await `done` of the result, or its error is an unhandled rejection. */
+  /**
+   * Runs a handler for each job in a queue. Await the worker's `done` promise; otherwise a worker failure becomes an
+   * unhandled rejection.
+   */
   work(queue: string, handler: Handler<LiveJob>, options: ReceiveFields & { concurrency?: number } = {}): Worker<LiveJob> {
     const { concurrency = 1, ...fields } = options;
     const calls = socketQueue(this.connection, queue, fields);
@@ -50,27 +53,29 @@ export class LiveClient {
   }
 
   /**
-   * Writes records once, after those of earlier calls for the topic. After `timeout`, `closed`, `socket-closed` or
-   * `unauthenticated` they may be written.
+   * Writes records without duplicates, and in the order of the calls for each topic. After a `timeout`, `closed`,
+   * `socket-closed` or `unauthenticated` error, the records may or may not have been written.
    */
   produce(topic: string, records: NewRecord[], options: ProduceOptions = {}): Promise<Produced> {
     return this.producer.produce(topic, records, options);
   }
 
-  /** Commits a whole step once, after those of earlier calls. Its outcome is unknown in the same cases as above. */
+  /**
+   * Commits `step` as one transaction, without duplicates and in the order of the calls. The outcome is unknown after
+   * the same errors as for `produce`.
+   */
   execute(step: Step, options: ExecuteFields = {}): Promise<Committed> {
     return execute(this.producer, step, options);
   }
 
-  /** Begins a long transaction. */
+  /** Starts a transaction that spans several requests. */
   async begin(options: BeginFields = {}): Promise<Transaction> {
     const begun = await this.producer.send<Begun>({ ...options, op: 'begin' });
     return new Transaction(this.producer, begun.transaction_id);
   }
 
   /**
-   * Ends all subscriptions and workers, leaves the groups, and closes the socket. Calls without an answer fail with
-   * `closed`.
+   * Stops all subscriptions and workers, leaves all groups, and closes the socket. Pending requests fail with `closed`.
    */
   async close(): Promise<void> {
     const error = new TidegateError('closed', 'the client is closed');

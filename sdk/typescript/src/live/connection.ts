@@ -1,5 +1,5 @@
-// The socket. It opens when a request needs it, pairs answers with requests, and passes other frames to their
-// subscription.
+// Manages the WebSocket: opens it on demand, matches responses to requests, and routes other frames to their
+// subscriptions.
 
 import { TidegateError, ProblemError, SocketError } from '../errors.js';
 import type { Settings, Socket } from '../options.js';
@@ -7,26 +7,27 @@ import { parseValues } from '../records.js';
 import { abortable, backoffMs, report } from '../retry.js';
 import type { ClientFrame, Limits, NodeFrame, ProducedPart, ProduceResult, QueuedRecord } from './frames.js';
 
-/** A subscription on the present socket. */
+/** Receives the frames of one subscription on the current socket. */
 export interface Route {
   receive(frame: NodeFrame, text: string): void;
   lose(error: TidegateError): void;
 }
 
-/** The token that the node has for a socket. It is fresh if it was fetched for this socket's `hello`. */
+/** The token that authenticates the socket. `isFresh` means that it was fetched for this socket's `hello`. */
 type Greeting = { token?: string; isFresh: boolean };
 type Settle = { resolve(answer: NodeFrame): void; reject(error: TidegateError): void };
 type Request = Settle & { op: string; text: string; results: ProduceResult[]; produced: ProducedPart[]; records: QueuedRecord[] };
 
 /**
- * The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once.
+ * The backoff is reset only after a socket has stayed open this long, because a node may accept every socket and close
+ * it immediately.
  */
 const STABLE_MS = 5_000;
 const UNAUTHENTICATED = 4401;
 const OVERLOADED = { code: 1013, waitMs: 1_000 };
 /** The close code for a socket that has ended without a close frame. */
 const BROKEN = 1006;
-/** The most requests that wait for the socket, besides those of `produce`. */
+/** The maximum number of requests that wait for the socket, in addition to the limit for `produce`. */
 const WAITING_MAX = 4_096;
 const ANSWERS = ['ok', 'acked', 'produced', 'begun', 'stepped', 'committed', 'aborted', 'jobs', 'settled', 'error'];
 
@@ -37,7 +38,7 @@ export class Connection {
   private readonly waiting = new Map<number, Request>();
   private readonly sent = new Map<number, Request>();
   private socket?: Socket;
-  /** It is set while the token for the next socket is fetched. */
+  /** Set while the token for the next socket is being fetched. */
   private opening?: object;
   /** The server of the socket. */
   private server = '';
@@ -63,19 +64,19 @@ export class Connection {
     return this.lastSub;
   }
 
-  /** Sends a frame that has no answer, if there is a socket. */
+  /** Sends a frame that expects no response. Does nothing if no socket is ready. */
   send(frame: ClientFrame): void {
     if (this.ready) this.socket?.send(JSON.stringify(frame));
   }
 
   /**
-   * Sends a frame once, and returns its answer. `records` is JSON. Fails with the node's problem, or when the socket
-   * ends.
+   * Sends a frame without retrying, and returns the response. `records` is already encoded as JSON. Rejects if the node
+   * returns an error or the socket closes.
    */
   async request(frame: ClientFrame, signal?: AbortSignal, records?: string): Promise<NodeFrame> {
     signal?.throwIfAborted();
     if (this.ended) throw this.ended;
-    if (this.waiting.size >= WAITING_MAX + this.settings.produceQueue.requests) throw new TidegateError('queue-full', 'too many requests');
+    if (this.waiting.size >= WAITING_MAX + this.settings.produceQueue.requests) throw new TidegateError('queue-full', 'too many pending requests');
     const id = ++this.lastId;
     const head = JSON.stringify({ ...frame, id });
     const field = frame.op === 'produce' ? 'records' : 'produce';
@@ -86,7 +87,7 @@ export class Connection {
     return signal ? abortable(answer, signal).finally(() => this.waiting.delete(id)) : answer;
   }
 
-  /** Ends the socket, its requests and its routes. If the error is not retryable, no other socket follows. */
+  /** Closes the socket and fails its requests and routes. The client reconnects only if the error is retryable. */
   drop(error: TidegateError): void {
     const { socket, ready } = this;
     this.socket = this.opening = this.ready = this.greeting = undefined;
@@ -124,7 +125,7 @@ export class Connection {
       this.waiting.delete(id);
       // A unit of UTF-16 takes at most 3 bytes.
       if (request.text.length * 3 > max_frame_bytes && byteLength(request.text) > max_frame_bytes) {
-        request.reject(new TidegateError('frame-too-large', `a frame has at most ${max_frame_bytes} bytes`));
+        request.reject(new TidegateError('frame-too-large', `the frame exceeds ${max_frame_bytes} bytes; split the request`));
       } else {
         this.sent.set(id, request);
         this.socket?.send(request.text);
@@ -132,7 +133,7 @@ export class Connection {
     }
   }
 
-  /** The node closes a socket that does not greet it soon, so the token comes first. */
+  /** Gets the token before it opens the socket, because the node closes a socket that does not send `hello` soon. */
   private async prepare(): Promise<void> {
     const { tokens } = this.settings;
     if (tokens.present !== undefined || !tokens.canRenew) return this.open({ token: tokens.present, isFresh: !tokens.present });
@@ -154,23 +155,23 @@ export class Connection {
     try {
       socket = this.socket = new WebSocket(`${this.server.replace(/^http/, 'ws')}/v1/ws`, 'tidegate.v1.json');
     } catch (cause) {
-      return this.drop(new TidegateError('closed', `no socket can be created: ${cause}`, false, { cause }));
+      return this.drop(new TidegateError('closed', `cannot create a WebSocket: ${cause}`, false, { cause }));
     }
-    // Counting ticks keeps the socket of a page whose timers were suspended.
+    // Count ticks instead of elapsed time, so that a page whose timers were suspended keeps its socket.
     let silentTicks = 0;
     let problem: ProblemError | undefined;
     this.watchdog = setInterval(() => {
       if (++silentTicks === 2) this.send({ op: 'ping' });
-      if (silentTicks > 4) this.drop(new SocketError(BROKEN, 'the node is silent'));
+      if (silentTicks > 4) this.drop(new SocketError(BROKEN, 'the node stopped responding'));
     }, silenceMs / 4);
     socket.onopen = () => {
       this.greeting = greeting;
       socket.send(JSON.stringify({ op: 'hello', client: name, max_message_bytes: maxMessageBytes, token: greeting.token } satisfies ClientFrame));
     };
     // In Node 20, no `close` follows if the connection fails.
-    socket.onerror = () => this.drop(new SocketError(BROKEN, 'the connection has failed'));
+    socket.onerror = () => this.drop(new SocketError(BROKEN, 'the connection failed'));
     socket.onclose = ({ code, reason }: CloseEvent) => {
-      if (code === UNAUTHENTICATED) this.refused(new TidegateError('unauthenticated', 'the node has refused the credential'));
+      if (code === UNAUTHENTICATED) this.refused(new TidegateError('unauthenticated', 'the node rejected the credential'));
       else this.drop(new SocketError(code, reason, problem));
     };
     socket.onmessage = ({ data }: MessageEvent) => {
@@ -181,12 +182,12 @@ export class Connection {
         this.receive(frame, data);
       } catch (error) {
         // The next cursor would skip the records of this frame.
-        this.drop(new SocketError(1002, `a frame cannot be read: ${error}`));
+        this.drop(new SocketError(1002, `cannot read a frame: ${error}`));
       }
     };
   }
 
-  /** The node does not accept the credential. The client ends, unless another token can help. */
+  /** Handles a rejected credential: reconnects if a new token might help, and otherwise closes the client. */
   private refused(error: TidegateError): void {
     const { greeting, ready, settings } = this;
     settings.tokens.forget(greeting?.token);
@@ -194,16 +195,14 @@ export class Connection {
     this.drop(hasHope ? new SocketError(UNAUTHENTICATED, '', error) : error);
   }
 
-  /**
-   * Gives the socket a new token before `endsAt`. A failed attempt is repeated when half of the remaining time is over.
-   */
+  /** Sends a new token on the socket before `endsAt`. A failed attempt is retried after half of the remaining time. */
   private renewBefore(endsAt: number, waitMs: number): void {
     const { greeting, settings } = this;
     if (!greeting || !settings.tokens.canRenew) return;
     const attempt = async () => {
       const token = await settings.tokens.renew();
       if (greeting !== this.greeting) return;
-      if (!token || token === greeting.token) throw new TidegateError('token-failed', 'the function `token` returns the ending token', true);
+      if (!token || token === greeting.token) throw new TidegateError('token-failed', 'the `token` function did not return a new token', true);
       await this.request({ op: 'auth', token }).catch((error) => {
         if (error instanceof ProblemError) settings.tokens.forget(token);
         throw error;
@@ -224,8 +223,8 @@ export class Connection {
     if (frame.op === 'ping') this.send({ op: 'pong' });
     if (frame.op === 'reconnect' && this.ready) this.ready.afterMs = frame.after_ms;
     if (frame.op === 'token_expiring') this.renewBefore(performance.now() + frame.in_ms, 0);
-    // A request or a subscription can meet the end of the token before the socket does. It must go on with the next
-    // token.
+    // A request or a subscription can fail on an expired token before the socket does. It must then continue with the
+    // next token.
     if (frame.op === 'error' && frame.problem.code === 'unauthenticated' && this.sent.get(frame.id ?? 0)?.op !== 'auth') {
       return this.refused(new ProblemError(frame.problem));
     }

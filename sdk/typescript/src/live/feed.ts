@@ -1,8 +1,8 @@
-// What subscriptions and members share: the buffer, the credit, and the iterator.
+// The base class of subscriptions and group members: buffering, flow-control credit, and the iterator.
 //
-// A feed is *attached* while the node knows it. A feed that has lost its socket attaches again when the program has
-// taken all buffered items and asks for another. So the position is always that of the program, and each attachment
-// begins with the whole credit.
+// A feed is *attached* while it is subscribed on the node. After losing its socket, a feed reattaches only when the
+// application has consumed all buffered items and requests another. It therefore always resumes at the application's
+// position, and each attachment starts with full credit.
 
 import { isRetryable, TidegateError, ProblemError, SocketError } from '../errors.js';
 import { parseValues } from '../records.js';
@@ -11,17 +11,17 @@ import type { Connection } from './connection.js';
 import type { Credit, Item, NodeFrame, ReadFields } from './frames.js';
 import { fetchOmitted } from './records.js';
 
-/** The room for items that take no credit, such as gaps. */
+/** Extra buffer capacity for items that use no credit, such as gaps. */
 const FREE_ITEMS = 1_024;
 export const NO_CREDIT: Credit = { records: 0, bytes: 0 };
 
 export abstract class Feed implements AsyncIterable<Item> {
-  /** The number of the present attachment. */
+  /** The subscription id of the current attachment. */
   protected sub?: number;
   protected buffer: Item[] = [];
   protected readonly stop = new AbortController();
   protected attaching?: Promise<void>;
-  /** The next item waits for this, because its acknowledgement would cover the item of the commit. */
+  /** A pending commit. The next item waits for it, because acknowledging that item would also commit this one. */
   protected committing?: Promise<unknown>;
   private readonly window: Credit;
   private readonly encoding: string;
@@ -29,7 +29,7 @@ export abstract class Feed implements AsyncIterable<Item> {
   private isPaused = false;
   /** Thrown after the buffered items. */
   private failure?: unknown;
-  /** The problems that have ended an attachment since the last records. */
+  /** How many attachments have ended with an error since records last arrived. */
   private problems = 0;
   private closing?: Promise<void>;
   private wake = () => {};
@@ -37,21 +37,21 @@ export abstract class Feed implements AsyncIterable<Item> {
   constructor(protected readonly connection: Connection, { credit, encoding }: ReadFields, private readonly onClose: (feed: Feed) => void) {
     this.window = { records: credit?.records ?? 256, bytes: credit?.bytes ?? 256 << 10 };
     this.encoding = encoding ?? 'auto';
-    if (!Object.values(this.window).every((it) => Number.isSafeInteger(it) && it > 0)) throw new RangeError('credit is a positive integer');
+    if (!Object.values(this.window).every((it) => Number.isSafeInteger(it) && it > 0)) throw new RangeError('credit must be a positive integer');
   }
 
   /** Sends `subscribe` or `join`, without credit. */
   protected abstract open(sub: number): Promise<void>;
-  /** The program gets this item now. */
+  /** Called when an item is handed to the application. */
   protected abstract delivered(item: Item): void;
-  /** The program has asked for the item after this one. */
+  /** Called when the application requests the item after this one. */
   protected processed(_item: Item): void {}
 
   [Symbol.asyncIterator](): AsyncIterator<Item, void> {
     return this.items;
   }
 
-  /** Stops the node's records, also on later sockets. Buffered items are still delivered. */
+  /** Stops the node from sending records, even after a reconnect. Buffered items are still delivered. */
   pause(): Promise<void> {
     this.isPaused = true;
     return this.control('pause', this.sub);
@@ -62,14 +62,14 @@ export abstract class Feed implements AsyncIterable<Item> {
     return this.control('resume', this.sub);
   }
 
-  /** Ends the iteration and unsubscribes, as `break` does. It does not wait for a new socket, and does not fail. */
+  /** Ends the iteration and unsubscribes, like `break`. Never fails, and does not wait for a reconnect. */
   close(): Promise<void> {
     return (this.closing ??= this.unsubscribe());
   }
 
   /** Attaches a new feed. Fails with the node's problem, or with `timeout`. */
   static async start<F extends Feed>(feed: F): Promise<F> {
-    const expire = () => feed.stop.abort(new TidegateError('timeout', 'the subscription has not begun in time'));
+    const expire = () => feed.stop.abort(new TidegateError('timeout', 'the subscription did not start in time'));
     const timer = setTimeout(expire, feed.connection.settings.timeoutMs);
     try {
       await feed.attach();
@@ -175,7 +175,7 @@ export abstract class Feed implements AsyncIterable<Item> {
         return this.grant(frame.sub, { records: 0, bytes });
       }
       case 'ok':
-        // The answer to `seek`: earlier items have cursors of the old position.
+        // The response to `seek`. Buffered items belong to the old position.
         if (frame.cursor !== undefined) this.buffer = [];
         return;
       case 'error':

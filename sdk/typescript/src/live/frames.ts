@@ -1,4 +1,4 @@
-// The frames of `tidegate.v1.json`, as far as this client uses them. A test compares them with the OpenAPI document.
+// Types for the `tidegate.v1.json` frames that this client uses. A test compares them with the OpenAPI document.
 
 import type { Problem } from '../types.js';
 
@@ -21,7 +21,7 @@ export type Start =
   | { tail: number };
 
 export type ReadFields = {
-  /** The most that is buffered for the program. The default is 256 records and 256 KiB. */
+  /** The maximum amount of data that is buffered for the application. The default is 256 records and 256 KiB. */
   credit?: Partial<Credit>;
   max_records?: number;
   encoding?: 'auto' | 'json' | 'text' | 'base64';
@@ -111,7 +111,7 @@ export type Assign = Position & {
   revoke: Partition[];
   deadline_ms?: number;
 };
-/** Made by the client from frames without records: a filter has found nothing up to the cursor. */
+/** Reports that the filter matched nothing up to `cursor`. The client creates it from frames without records. */
 export type Progress = Position & { op: 'progress'; scanned_records: number; filter_errors: number };
 export type Item = Records | CaughtUp | Gap | Assign | Progress;
 

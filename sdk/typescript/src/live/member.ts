@@ -1,4 +1,4 @@
-// A member of a consumer group.
+// A consumer group member that receives its records over the WebSocket.
 
 import { isRetryable, TidegateError, SocketError } from '../errors.js';
 import { randomId, retry } from '../retry.js';
@@ -9,7 +9,7 @@ import type { Item, JoinFields, Part, Records } from './frames.js';
 /** With `auto` (the default), an item is acknowledged when the program asks for the next one. */
 export type JoinOptions = JoinFields & { ack?: 'auto' | 'manual' };
 
-/** The records of an item are done already, or may belong to another member. */
+/** These errors mean that an item's records are already committed, or may now belong to another member. */
 const STALE_CODES = ['offset-changed', 'unknown-member', 'fenced-member-epoch', 'partition-not-assigned'];
 
 export class Member extends Feed {
@@ -24,7 +24,7 @@ export class Member extends Feed {
   private ackedRank = 0;
   private expiries = 0;
   private deliveredCursor = '';
-  /** The item that the program has now, with the cursor before it, until its commit begins. */
+  /** The item that the application is processing, and the cursor before it. Cleared when its commit starts. */
   private held?: { item: Item; from_cursor: string };
 
   constructor(connection: Connection, readonly group: string, { ack, ...fields }: JoinOptions, onClose: (feed: Feed) => void) {
@@ -37,8 +37,8 @@ export class Member extends Feed {
 
   /**
    * Commits an item and all earlier ones. Returns `false` if the commit is not confirmed, for example because the
-   * member has joined again since the item was delivered. Then a member may get the records again. Fails if the member
-   * has ended.
+   * member has rejoined since the item was delivered; the records may then be redelivered. Rejects if the member is
+   * closed or has failed.
    */
   async ack(item: Item): Promise<boolean> {
     const cursor = this.advance(item);
@@ -58,12 +58,13 @@ export class Member extends Feed {
   }
 
   /**
-   * Commits the present item and its results in one transaction. Returns `false` if that is not confirmed. Then, and
-   * after an error, the member joins again and continues where the group is. So each result is written once.
+   * Commits the current item and writes `results` in one transaction. Returns `false` if the commit is not confirmed.
+   * In that case, and after an error, the member rejoins and resumes from the group's committed offsets, so each result
+   * is written exactly once.
    */
   commit(item: Records, results: Part[]): Promise<boolean> {
     const { held } = this;
-    if (held?.item !== item) return Promise.reject(new TypeError('only the present item can be committed, and once'));
+    if (held?.item !== item) return Promise.reject(new TypeError('only the current item can be committed, and only once'));
 
     // No `ack` may commit the item without its results.
     this.held = undefined;
@@ -79,7 +80,7 @@ export class Member extends Feed {
     try {
       const parts = connection.settings.stringify(results.filter((part) => part.records.length > 0));
       await retry(connection.settings, stop.signal, () => {
-        if (sub === undefined || sub !== this.sub) throw new TidegateError('unknown-member', 'the member is detached');
+        if (sub === undefined || sub !== this.sub) throw new TidegateError('unknown-member', 'the member was disconnected from its group');
         const group = { sub, from_cursor, cursor };
         return connection.request({ op: 'execute', group, idempotency_key }, stop.signal, parts);
       });
@@ -137,7 +138,7 @@ export class Member extends Feed {
     this.cursor = undefined;
     this.ranks = new WeakMap();
     this.expiries++;
-    return new TidegateError('unknown-member', 'the member joins again', true, { cause });
+    return new TidegateError('unknown-member', 'the member is rejoining its group', true, { cause });
   }
 }
 

@@ -1,19 +1,18 @@
-// Writes records once and in order. A request keeps its idempotency key and its bytes in all attempts.
+// Writes records over the WebSocket, in order and without duplicates. Every retry of a request has the same idempotency
+// key and the same bytes.
 
 import { TidegateError } from '../errors.js';
 import { abortable, randomId, retry } from '../retry.js';
 import { byteLength, type Connection } from './connection.js';
 import type { ClientFrame, NewRecord, NodeFrame, Produced, ProduceFields } from './frames.js';
 
-/**
- * With `ordered: false`, a request does not wait for the answers to earlier ones. A retry can then change their order.
- */
+/** With `ordered: false`, a request does not wait for earlier responses, so a retry can reorder records. */
 export type ProduceOptions = ProduceFields & { ordered?: boolean };
 
 export class Producer {
   private readonly pending = new Set<AbortController>();
   private pendingBytes = 0;
-  /** For each queue of ordered requests: the end of the last one. */
+  /** For each queue of ordered requests, a promise that resolves when its last request has finished. */
   private readonly tails = new Map<string, Promise<void>>();
 
   constructor(private readonly connection: Connection) {}
@@ -23,21 +22,21 @@ export class Producer {
     return this.send({ ...fields, op: 'produce', topic, idempotency_key }, ordered ? topic : undefined, records);
   }
 
-  /** Repeats a frame until it is answered, after the earlier ones of its `queue`. `content` has records or parts. */
+  /** Sends a frame after the earlier frames of its `queue`, with retries. `content` holds records or parts. */
   async send<Answer extends NodeFrame>(frame: ClientFrame, queue?: string, content?: unknown[]): Promise<Answer> {
     const { settings } = this.connection;
     const json = content && (settings.stringify(content) ?? '[]');
     const bytes = byteLength(json ?? '');
     if (this.pending.size >= settings.produceQueue.requests || this.pendingBytes + bytes > settings.produceQueue.bytes) {
-      throw new TidegateError('queue-full', 'wait for the answers to earlier records', this.pending.size > 0);
+      throw new TidegateError('queue-full', 'the produceQueue limit is exceeded; await earlier requests or send less', this.pending.size > 0);
     }
     const stop = new AbortController();
-    const expire = () => stop.abort(new TidegateError('timeout', 'no answer has come in time; the records may be written'));
+    const expire = () => stop.abort(new TidegateError('timeout', 'the request timed out; the records may have been written'));
     const timer = setTimeout(expire, settings.timeoutMs);
     const deadline = Date.now() + settings.timeoutMs;
     const send = () =>
       retry(settings, stop.signal, () => {
-        // Timers stand still while a computer sleeps, but the node forgets the key.
+        // Check the wall clock: timers stop while the computer sleeps, but the idempotency key still expires.
         if (Date.now() > deadline) expire();
         return this.connection.request(frame, stop.signal, json);
       });
@@ -56,7 +55,7 @@ export class Producer {
     for (const stop of this.pending) stop.abort(error);
   }
 
-  /** The node can refuse one request as `overloaded` and write the next. So a queue has one request in flight. */
+  /** Sends one request at a time per queue, because the node could reject one as `overloaded` and write the next. */
   private inTurn<T>(queue: string, send: () => Promise<T>): Promise<T> {
     const answer = this.tails.get(queue)?.then(send) ?? send();
     const forget = () => {

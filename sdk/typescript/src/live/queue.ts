@@ -1,4 +1,4 @@
-// The calls of a queue on the socket.
+// Receives and acknowledges queue jobs over the WebSocket.
 
 import { parsing } from '../records.js';
 import { retry } from '../retry.js';
@@ -7,7 +7,7 @@ import type { Queue } from '../worker.js';
 import type { Connection } from './connection.js';
 import type { Jobs, QueuedRecord, ReceiveFields, Settled } from './frames.js';
 
-/** A record under a lease. `id` is the same in each of its deliveries. */
+/** A record that a queue has leased to this worker. `id` stays the same when the job is redelivered. */
 export type LiveJob = QueuedRecord & { receipt: string; delivery: number };
 
 export function socketQueue(connection: Connection, queue: string, fields: ReceiveFields): Queue<LiveJob> {
@@ -19,7 +19,7 @@ export function socketQueue(connection: Connection, queue: string, fields: Recei
       const lease = { records: jobs.records as LiveJob[], lease_ms: jobs.lease_ms };
       if (!settings.fetchOmitted || !jobs.records.some((record) => record.omitted)) return lease;
 
-      // The same key gets the same lease over HTTP, which has room for large records.
+      // Repeat the request over HTTP, which allows large records. The same idempotency key returns the same lease.
       const body = { ...fields, max_records, max_wait_ms: 0 };
       const request = { path: { queue }, headers: { 'Idempotency-Key': key }, body, signal, parse: parsing(settings) };
       const { records } = await retry(settings, signal, () => apiOf(settings).receiveRecords(request));

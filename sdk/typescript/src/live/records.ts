@@ -1,4 +1,4 @@
-// Completes the records that are too large for a socket, over HTTP.
+// Fetches records over HTTP when they are too large for a WebSocket message.
 
 import type { Settings } from '../options.js';
 import { fetchOne } from '../records.js';

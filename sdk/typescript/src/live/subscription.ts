@@ -1,4 +1,4 @@
-// A subscription to a topic.
+// A subscription that reads a topic over the WebSocket, without a consumer group.
 
 import type { Connection } from './connection.js';
 import { Feed, NO_CREDIT } from './feed.js';
@@ -11,12 +11,12 @@ export class Subscription extends Feed {
     super(connection, fields, onClose);
   }
 
-  /** The position after the last item that the program has got. `from: { cursor }` continues there. */
+  /** The position after the last item delivered to the application. Pass `from: { cursor }` to resume there. */
   get cursor(): string {
     return this.position;
   }
 
-  /** Drops the buffered items, and continues at `to`. If the node refuses that, the position stays. */
+  /** Discards the buffered items and continues at `to`. If the node rejects the seek, the position is unchanged. */
   async seek(to: Start): Promise<void> {
     while (this.attaching) await this.attaching.catch(() => {});
     // The node is ahead of the program. Without a new attachment, the partitions that `to` does not name would lose

@@ -1,13 +1,13 @@
-// Transactions. Their frames have the retries and the limits of `produce`.
+// Transactions over the WebSocket. Their frames use the same retries and limits as `produce`.
 
 import { randomId } from '../retry.js';
 import type * as Frames from './frames.js';
 import type { Producer } from './producer.js';
 
-/** Records for any topics, the offsets of a group without members, and the receipts of a queue. */
+/** One transaction request: records to write, offsets of a group without members, and queue jobs to acknowledge. */
 export type Step = { produce?: Frames.Part[]; group?: Frames.GroupOffsets; queue?: Frames.QueueAcks };
 
-/** No topic has this name, or begins with it. */
+/** The prefix of the request queues that order transaction frames. No topic name can start with it. */
 const QUEUE = '#';
 
 export function execute(producer: Producer, { produce, group, queue }: Step, fields: Frames.ExecuteFields) {
@@ -15,24 +15,30 @@ export function execute(producer: Producer, { produce, group, queue }: Step, fie
   return write<Frames.Committed>(producer, { ...fields, op: 'execute', group, queue, idempotency_key }, QUEUE, produce);
 }
 
-/** A long transaction. Its calls run in order. If the socket ends before the commit, the node aborts it. */
+/**
+ * A transaction that spans several requests, which run in order. If the socket closes before the commit, the node
+ * aborts the transaction.
+ */
 export class Transaction {
   private steps = 0;
 
   constructor(private readonly producer: Producer, readonly id: string) {}
 
-  /** Writes the next step. A failed step counts too, so the commit cannot leave it out. */
+  /** Writes the next step. A failed step is still counted, so the transaction cannot commit without it. */
   async step({ produce, group, queue }: Step): Promise<Frames.ProducedPart[]> {
     const frame = { op: 'step', transaction_id: this.id, step: this.steps++, group, queue } as const;
     return (await write<Frames.Stepped>(this.producer, frame, QUEUE + this.id, produce)).produced;
   }
 
-  /** Fails with `transaction-aborted`, or `sequence-gap` if a step is missing. After `timeout`, call it again. */
+  /**
+   * Commits the transaction. Rejects with `transaction-aborted` if it was aborted, or with `sequence-gap` if a step is
+   * missing. After a `timeout`, call `commit` again.
+   */
   commit(): Promise<Frames.Committed> {
     return this.producer.send({ op: 'commit', transaction_id: this.id, steps: this.steps }, QUEUE + this.id);
   }
 
-  /** Fails with `transaction-committed`. */
+  /** Aborts the transaction. Rejects with `transaction-committed` if it has already been committed. */
   abort(): Promise<Frames.Aborted> {
     return this.producer.send({ op: 'abort', transaction_id: this.id }, QUEUE + this.id);
   }

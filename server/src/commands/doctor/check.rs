@@ -1,4 +1,4 @@
-//! One check and its result.
+//! The result of one `doctor` check: its status, what was found, and how to fix it.
 
 use serde::Serialize;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 #[serde(rename_all = "lowercase")]
 pub(super) enum Status {
     Ok,
-    /// It works, and could be better.
+    /// The node can run, but something should be improved.
     Warning,
     Fail,
     /// The check was not possible.
@@ -19,9 +19,9 @@ pub(super) enum Status {
 pub(super) struct Check {
     pub(super) check: &'static str,
     pub(super) status: Status,
-    /// What was found.
+    /// What the check found, as shown to the user.
     pub(super) detail: String,
-    /// What to do; empty if there is nothing to do.
+    /// Advice on how to fix the problem; empty if there is none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) fix: String,
 }

@@ -12,9 +12,9 @@ use tidegate_types::time::SystemClock;
 
 use super::check::{Check, Status};
 
-/// The number of measured syncs. A slow disk takes a second for them.
+/// The number of syncs that are timed to measure disk latency. Together they take about a second on a slow disk.
 const SYNCS: usize = 20;
-/// Bytes written before each sync, as many as a small batch has.
+/// The bytes written before each sync of the disk latency test, about the size of a small record batch.
 const BYTES: usize = 4096;
 
 pub(super) fn checks(dir: &Path) -> Vec<Check> {
@@ -22,7 +22,7 @@ pub(super) fn checks(dir: &Path) -> Vec<Check> {
     if let Err(error) = check_format(&RealIo, dir) {
         let message = error.to_string();
         let detail = message.lines().next().unwrap_or_default();
-        let fix = "move the directory away or delete it, or give the node another one";
+        let fix = "move the directory away or delete it, or give the node another one with --data-dir";
         return vec![Check::not_ok(Status::Fail, "data format", detail, fix)];
     }
     vec![free_space(dir), sync(dir)]
@@ -37,7 +37,7 @@ fn free_space(dir: &Path) -> Check {
                 Status::Fail,
                 CHECK,
                 format!("{}: {error}", dir.display()),
-                "name the node's data directory",
+                "pass the node's data directory with --data-dir",
             );
         }
     };
@@ -71,7 +71,7 @@ fn sync(dir: &Path) -> Check {
     }
 }
 
-/// Returns the sorted times of syncs. The file has no name, so the system deletes it in any case.
+/// Times syncs of a temporary file, and returns the sorted durations. The file is unnamed, so it is never left behind.
 fn measure(dir: &Path) -> std::io::Result<Vec<Duration>> {
     let clock = SystemClock::new();
     let mut file = tempfile::tempfile_in(dir)?;

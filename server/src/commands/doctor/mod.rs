@@ -17,7 +17,7 @@ use check::{Check, Status};
     after_help = "Examples:\n  tidegate doctor\n  tidegate doctor --data-dir /var/lib/tidegate --config /etc/tidegate.toml"
 )]
 pub(crate) struct DoctorArguments {
-    /// Also check the disk of this directory: free space and sync time (writes and removes a small file)
+    /// Also check free space and sync latency in this directory (writes and removes a small file)
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Also check this configuration file, together with the environment

@@ -9,19 +9,19 @@ use tidegate_types::time::SystemClock;
 
 use super::check::{Check, Status};
 
-/// The header `Date` has whole seconds, so a smaller difference proves nothing.
+/// The largest clock skew that is ignored, because the HTTP `Date` header has a resolution of only one second.
 const SKEW_FINE_MS: i64 = 1_500;
-/// A larger difference breaks retention and the check for timestamps in the future.
+/// A clock skew above this breaks retention and the check for timestamps in the future.
 const SKEW_BAD_MS: i64 = 30_000;
 
-/// Runs all checks that need the node. If it does not answer, the others are skipped.
+/// Runs the checks that send requests to the node. If the node does not respond, the remaining checks are skipped.
 pub(super) async fn checks(client: &Client, server: &Server) -> Vec<Check> {
     let clock = SystemClock::new();
     let started = clock.monotonic();
     let before = clock.wall().millis();
-    let answer = client.liveness().await;
+    let response = client.liveness().await;
     let took = clock.monotonic().saturating_sub(started);
-    let date = match answer {
+    let date = match response {
         Ok(liveness) => liveness.date,
         Err(error) => {
             let skipped = |check| Check::skipped(check, "needs a node that answers");
@@ -54,9 +54,11 @@ fn unreachable(error: &Error, server: &Server) -> Check {
     let named = format!("check the address, which comes from {}", server.origin);
     let (detail, fix) = match error {
         Error::Connect { .. } => (error.to_string(), format!("start the node, or {named}")),
-        Error::Certificate { .. } => (error.to_string(), "--ca FILE trusts the certificates in a file".to_owned()),
+        Error::Certificate { .. } => {
+            (error.to_string(), "pass --ca FILE to trust the certificates in that file".to_owned())
+        }
         Error::Timeout(_) => {
-            (format!("{} gives {error}", server.url), "it hangs or is overloaded: see its log".to_owned())
+            (format!("{} gives {error}", server.url), "the node is hung or overloaded: see its log".to_owned())
         }
         error if is_foreign(error) => (format!("the server at {} is not a Tidegate node", server.url), named),
         Error::Problem(_) => (format!("{} says: {error}", server.url), "see the node's log".to_owned()),
@@ -65,8 +67,8 @@ fn unreachable(error: &Error, server: &Server) -> Check {
     Check::not_ok(Status::Fail, "reachable", detail, fix)
 }
 
-fn ready(answer: Result<(), Error>) -> Check {
-    match answer {
+fn ready(response: Result<(), Error>) -> Check {
+    match response {
         Ok(()) => Check::ok("ready", "the node accepts requests"),
         Err(error) => {
             let list = |problem: &Problem| {
@@ -78,7 +80,7 @@ fn ready(answer: Result<(), Error>) -> Check {
                 Status::Fail,
                 "ready",
                 format!("{error}{failing}"),
-                "wait, and see the node's log if it stays so",
+                "wait, and see the node's log if this persists",
             )
         }
     }
@@ -112,22 +114,22 @@ fn skew(date: Option<&str>, local_millis: i64) -> Check {
     }
 }
 
-fn version(answer: Result<String, Error>) -> Check {
+fn version(response: Result<String, Error>) -> Check {
     let own = env!("CARGO_PKG_VERSION");
-    match answer {
+    match response {
         Ok(node) if node == own => Check::ok("version", format!("the node and this command are both {own}")),
         Ok(node) => Check::not_ok(
             Status::Warning,
             "version",
             format!("the node is {node}, this command is {own}"),
-            "use the command of the node's version",
+            "use a tidegate binary of the same version as the node",
         ),
         Err(error) => Check::skipped("version", error.to_string()),
     }
 }
 
-fn cluster(answer: Result<ClusterDescription, Error>) -> Check {
-    let cluster = match answer {
+fn cluster(response: Result<ClusterDescription, Error>) -> Check {
+    let cluster = match response {
         Ok(cluster) => cluster,
         Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, Some(401 | 403))) => {
             return Check::skipped("cluster", format!("{error}; `tidegate login` stores a credential"));
@@ -143,7 +145,7 @@ fn cluster(answer: Result<ClusterDescription, Error>) -> Check {
             let mut advice: Vec<_> = cluster.health.faults.iter().map(|fault| fault.advice.as_str()).collect();
             advice.dedup();
             let fix = if advice.is_empty() {
-                "tidegate topic health names the partitions".to_owned()
+                "tidegate topic health names the partitions that are affected".to_owned()
             } else {
                 advice.join("; ")
             };
@@ -152,7 +154,7 @@ fn cluster(answer: Result<ClusterDescription, Error>) -> Check {
     }
 }
 
-/// Kafka's clients call the leader of each partition, so each broker needs an address of its own.
+/// Checks that each broker advertises its own Kafka address, because Kafka clients connect to each partition's leader.
 fn kafka(nodes: &[NodeDescription]) -> Check {
     let brokers = nodes.iter().filter(|node| node.state != "fenced" && node.roles.iter().any(|role| role == "broker"));
     let addresses: Vec<_> = brokers.clone().filter_map(|node| node.kafka_address.as_deref()).collect();

@@ -45,10 +45,10 @@ pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &
     outcome.and_then(|()| refuse_damage(&dump.damage))
 }
 
-/// Reads files batch by batch, because they may be larger than the memory.
+/// Prints the contents of log files. It reads them batch by batch, because they may not fit into memory.
 struct Dump<'o> {
     output: &'o Output,
-    /// The output for programs.
+    /// Writes the dump in a machine-readable format, such as JSON.
     show: RecordOutput<'static>,
     with_records: bool,
     damage: Vec<Finding>,
@@ -146,7 +146,7 @@ impl Dump<'_> {
     }
 }
 
-/// Returns a partition's directory in a data directory, if there is one.
+/// Finds any partition directory inside a data directory, to suggest as an example in an error message.
 fn a_partition(path: &Path) -> Option<PathBuf> {
     let mut found: Vec<_> =
         RealIo.list(path).ok()?.into_iter().filter(|entry| entry.is_dir).map(|entry| path.join(entry.name)).collect();
@@ -182,7 +182,7 @@ fn shown_line(shown: &DumpEntry) -> String {
             let hash = key.sequence;
             let offset = key.offset;
             let came = time::shown(key.arrival);
-            format!("  key {id:#018x}, content {hash:#010x}: from offset {offset} on, came {came}\n")
+            format!("  key {id:#018x}, content {hash:#010x}: from offset {offset} on, received {came}\n")
         }
         DumpEntry::Partition { topic } => format!("  topic id {topic}\n"),
         DumpEntry::Offset { tp, offset } => format!("  {tp}: {offset}\n"),
@@ -220,7 +220,7 @@ fn shown_json(file: &Path, shown: &DumpEntry) -> Value {
         DumpEntry::Producer { producer_id, epoch, last_sequence, last_offset } => json!({
             "kind": "producer", "producer_id": producer_id, "epoch": epoch, "last_sequence": last_sequence, "last_offset": last_offset,
         }),
-        // The id does not fit into a JSON number of all programs.
+        // The id is too large for some JSON parsers to read exactly as a number.
         DumpEntry::Key(key) => json!({
             "kind": "idempotency-key", "id": format!("{:#018x}", key.id), "content": key.sequence, "offset": key.offset, "arrival": key.arrival,
         }),
@@ -238,7 +238,7 @@ fn shown_json(file: &Path, shown: &DumpEntry) -> Value {
     object
 }
 
-/// Returns the partition's index from the name of its directory.
+/// Parses the partition number from the name of the directory that contains `file`.
 fn partition_of(file: &Path) -> Option<u32> {
     let absolute = file.canonicalize().ok()?;
     absolute.parent()?.file_name()?.to_str()?.rsplit_once('-')?.1.parse().ok()
@@ -289,7 +289,7 @@ fn batch_json(file: &Path, position: u64, batch: &StoredBatch) -> Value {
     object
 }
 
-/// Formats bytes: text, shortened if long, or otherwise their number.
+/// Formats bytes as text, shortened to 120 characters. Binary data is shown as a byte count.
 fn shown(bytes: Option<&[u8]>) -> String {
     const CHARACTERS: usize = 120;
     match bytes.map(|b| (b, std::str::from_utf8(b))) {

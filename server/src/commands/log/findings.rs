@@ -1,4 +1,4 @@
-//! Findings and errors of inspected files, as JSON, sentences and failures.
+//! Formats the damage and errors that the `log` commands find, as JSON, as text, or as a command failure.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -40,13 +40,13 @@ pub(super) fn finding_json(finding: &Finding) -> Value {
     })
 }
 
-/// Fails if there are findings, and lists them in the error.
+/// Fails if any damage was found in the log files, and lists it in the error.
 pub(super) fn refuse_damage(findings: &[Finding]) -> Result<(), Failure> {
     if findings.is_empty() {
         return Ok(());
     }
     Err(Failure::Local(format!(
-        "there is damage:{}",
+        "found damage:{}",
         findings.iter().map(|f| format!("\n  {}", sentence(f))).collect::<String>()
     )))
 }

@@ -19,17 +19,17 @@ use uuid::Uuid;
 use super::findings::failure;
 use crate::commands::serve::keep_files_private;
 
-/// The message about what is lost.
-const LOST: &str = "Lost are the topics' configs and the bound names of producers. Every topic gets cleanup.policy=delete, retention.ms=-1\n\
-                    and retention.bytes=-1, so that nothing is deleted: set the configs again with `tidegate topic config set` (of compacted topics cleanup.policy=compact first).\n\
-                    Idempotency keys from before are not recognised any more.";
+/// The warning about what cannot be recovered when the metadata is rebuilt from the partition directories.
+const LOST: &str = "Topic configs and bound producer names are lost. Every topic gets cleanup.policy=delete, retention.ms=-1\n\
+                    and retention.bytes=-1, so that nothing is deleted: set the configs again with `tidegate topic config set` (for compacted topics, set cleanup.policy=compact first).\n\
+                    Earlier idempotency keys are no longer recognised.";
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn local(error: tidegate_storage::Error) -> Failure {
     Failure::Local(error.to_string())
 }
 
-/// Lists the found topics, and restores the metadata if `yes`.
+/// Lists the topics found in the partition directories and, with `--yes`, rebuilds the metadata from them.
 pub(super) fn run(path: &Path, yes: bool, invocation: &Invocation) -> Result<(), Failure> {
     keep_files_private();
     let lost = LostMetadata::inspect(Arc::new(RealIo), path).map_err(failure)?;
@@ -40,7 +40,7 @@ pub(super) fn run(path: &Path, yes: bool, invocation: &Invocation) -> Result<(),
     }
     let kv = KvStore::open(&lost.begin().map_err(local)?, lost.identity().node_id, Uuid::new_v4()).map_err(local)?;
     let mut secret = [0; 32];
-    getrandom::fill(&mut secret).map_err(|error| Failure::Local(format!("no random bytes: {error}")))?;
+    getrandom::fill(&mut secret).map_err(|error| Failure::Local(format!("cannot get random bytes: {error}")))?;
     invocation.block_on(async {
         let made = Box::pin(rebuild(&lost, kv, ClusterSecret::new(secret), SystemClock::new().wall())).await;
         made.map_err(|error| Failure::Local(format!("{error}\n  nothing was changed")))
@@ -66,7 +66,7 @@ fn show(topics: &[FoundTopic], is_done: bool, invocation: &Invocation) -> Result
                 vec![topic.name.to_string(), topic.partitions.to_string(), topic.id.to_string(), note(topic)]
             };
             let table = table(&["TOPIC", "PARTITIONS", "ID", "NOTE"], topics.iter().map(row));
-            format!("the metadata {would} made again from the partitions:\n{table}\n{LOST}\n")
+            format!("the metadata {would} rebuilt from the partitions:\n{table}\n{LOST}\n")
         },
     )
 }

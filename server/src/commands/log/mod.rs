@@ -22,8 +22,7 @@ const LOCK: &str = ".lock";
 /// The subcommands of `log`. The node should be stopped: a running one may be in the middle of a write.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum LogCommand {
-    /// Show the content of log files: batches, with --records also their records, and entries of indexes and
-    /// checkpoints
+    /// Show the batches in log files (and their records with --records), or the entries of indexes and checkpoints
     #[command(
         after_help = "Examples:\n  tidegate log dump tidegate-data/orders-0\n  tidegate log dump tidegate-data/orders-0/00000000000000000000.log --records -o ndjson\n  tidegate log dump tidegate-data/recovery-point-offset-checkpoint"
     )]
@@ -49,22 +48,22 @@ pub(crate) enum LogCommand {
     },
     /// Repair the files of a stopped node; without --yes only show what would be done
     #[command(
-        after_help = "Nothing is deleted: removed data is kept in a directory TOPIC-PARTITION.repair-TIME beside the log.\nA log that the node cannot open is cut at the first damage. A log that it can open is not changed,\nbecause consumers can read the records behind the damage.\n\nExamples:\n  tidegate log repair tidegate-data            # shows what it would do\n  tidegate log repair tidegate-data --yes\n  tidegate log repair tidegate-data/orders-0 --truncate --yes\n  tidegate log repair --metadata tidegate-data\n  tidegate log repair --quorum tidegate-data"
+        after_help = "Nothing is deleted: removed data is kept in a directory TOPIC-PARTITION.repair-TIME beside the log.\nA log that the node cannot open is truncated at the first damage. A log that it can open is not changed,\nbecause consumers can read the records after the damage.\n\nExamples:\n  tidegate log repair tidegate-data            # shows what it would do\n  tidegate log repair tidegate-data --yes\n  tidegate log repair tidegate-data/orders-0 --truncate --yes\n  tidegate log repair --metadata tidegate-data\n  tidegate log repair --quorum tidegate-data"
     )]
     Repair {
         /// A data directory, or a partition's directory in it
         #[arg(value_hint = ValueHint::DirPath)]
         path: PathBuf,
-        /// Also cut logs that the node can open, at their first damage
+        /// Also truncate logs that the node can still open, at the first damage
         #[arg(long)]
         truncate: bool,
         /// Rebuild a lost metadata/ from the partitions: topics with their ids and records, but without their configs
         #[arg(long, conflicts_with = "truncate")]
         metadata: bool,
-        /// Make the node the only voter of its cluster, after the majority of the voters was lost for good
+        /// Make this node the only voter of its cluster, after a majority of the voters was permanently lost
         #[arg(long, conflicts_with_all = ["truncate", "metadata"])]
         quorum: bool,
-        /// Make the change
+        /// Apply the repair instead of only showing it
         #[arg(long)]
         yes: bool,
     },
@@ -91,7 +90,7 @@ pub(super) fn run(command: &LogCommand, invocation: &Invocation) -> Result<(), F
     }
 }
 
-/// Fails if a data directory has lost its metadata, which the partitions' files do not show.
+/// Fails if a data directory has lost its metadata store. Checking the partitions' files would not reveal that.
 fn check_metadata(path: &Path) -> Result<(), Failure> {
     if RealIo.length(&path.join("meta.properties")).is_ok() {
         tidegate_storage::files::directory_check::check_metadata(&RealIo, path)

@@ -14,14 +14,14 @@ use uuid::Uuid;
 use super::findings::failure;
 use crate::commands::serve::keep_files_private;
 
-/// The most partitions that the text names in one list.
+/// The maximum number of partitions that the command's output names in one list.
 const NAMES_MAX: usize = 20;
 
 const NEXT_STEPS: &str = "Do this on one node only: the one with the highest metadata version. Then:\n  \
-    1. Empty the data directories of the other nodes. With their old ones, a majority of them would be a second cluster.\n  \
+    1. Empty the data directories of the other nodes. Otherwise a majority of them could form a second cluster.\n  \
     2. Start all nodes, and run `tidegate cluster replace NODE` for each of the others.";
 
-/// Shows what may be missing, and changes the store if `yes`.
+/// Shows which data may be lost by making this node the only voter and, with `--yes`, makes that change.
 pub(super) fn run(path: &Path, yes: bool, invocation: &Invocation) -> Result<(), Failure> {
     keep_files_private();
     let (mut kv, _lock) = open_metadata(&RealIo, path).map_err(failure)?;
@@ -46,14 +46,14 @@ fn text(plan: &Plan, is_done: bool) -> String {
     let others: Vec<_> = plan.others.iter().map(ToString::to_string).collect();
     let lines = [
         format!(
-            "node {} {} the only voter; given up: node {}",
+            "node {} {} the only voter; treated as lost: node {}",
             plan.node_id,
             if is_done { "is" } else { "would be" },
             others.join(", ")
         ),
         "What may be missing:".to_owned(),
         format!(
-            "  changes of topics, configs and accounts after metadata version {}; a key revoked since works again",
+            "  changes to topics, configs and accounts after metadata version {}; keys revoked since then work again",
             plan.metadata_version
         ),
         format!("  records written since this node last ran, in the partitions that were in sync: {}", plan.in_sync),

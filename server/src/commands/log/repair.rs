@@ -15,7 +15,7 @@ use tidegate_types::time::SystemClock;
 
 use super::findings::{failure, name, refuse_damage, transaction_json, transaction_name};
 
-/// A plan and its result.
+/// A planned repair of damaged files, and the result of applying it.
 struct PlanResult<'a> {
     plan: &'a RepairPlan,
     aside: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub(super) fn run(path: &Path, truncate: bool, yes: bool, output: &Output) -> Re
         return if results.is_empty() {
             Ok(())
         } else {
-            Err(Failure::Local("this damage cannot be repaired".to_owned()))
+            Err(Failure::Local("this damage cannot be repaired by this command; nothing was changed".to_owned()))
         };
     }
     let now = time::file_name(SystemClock::new().wall().millis());

@@ -1,4 +1,4 @@
-//! Compactions that are interrupted at any operation of the disk.
+//! Tests that interrupt a compaction at every disk operation.
 
 use tidegate_types::test_volume;
 
@@ -24,7 +24,7 @@ fn play(io: &Arc<dyn Io>, model: &mut Model) -> Result<u64, (u64, Error)> {
     Ok(synced)
 }
 
-/// Interrupts the disk after `cut` operations. The log must open with all records, and take appends and compactions
+/// Interrupts the disk after `cut` operations. The log must open with all records, and accept appends and compactions
 /// again.
 fn cut_at(cut: u64, crash: Crash, retention_ms: i64) {
     let disk = Faulty::new();
@@ -83,8 +83,8 @@ fn offline_end(disk: &Faulty) -> u64 {
     end
 }
 
-/// After a power cut at any write, sync, rename or removal of a compaction, the next start finds the last value of
-/// every key at its offset, and the log takes appends.
+/// After a power cut at any write, sync, rename or removal of a compaction, the next startup finds the last value of
+/// every key at its offset, and the log accepts appends.
 #[test]
 fn a_crash_at_every_step_of_a_round_loses_nothing() {
     let whole = Faulty::new();
@@ -101,7 +101,7 @@ fn a_crash_at_every_step_of_a_round_loses_nothing() {
     }
 }
 
-/// If one operation of a compaction fails, the log can still be read and written, and the next start opens it.
+/// If one operation of a compaction fails, the log can still be read and written, and the next startup opens it.
 #[test]
 fn a_failure_at_every_step_of_a_round_loses_nothing() {
     for kind in [std::io::ErrorKind::StorageFull, std::io::ErrorKind::Other] {

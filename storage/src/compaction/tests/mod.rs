@@ -1,4 +1,4 @@
-//! Compaction of logs on a simulated disk.
+//! Tests of log compaction on a simulated disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -352,7 +352,7 @@ fn small_memory_needs_several_runs() {
     assert_whole(&log, &model, 10_000);
 }
 
-/// A reader of a segment reads that segment at any moment of a compaction, also if the file was not open: earlier
+/// A reader of a segment reads that segment at any moment of a compaction, even if the file was not open: earlier
 /// readers the old segments, later readers the new one.
 #[test]
 fn a_reader_never_gets_another_file() {

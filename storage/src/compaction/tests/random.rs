@@ -1,4 +1,4 @@
-//! Random sequences of appends, compactions, trims, restarts and reads.
+//! Tests compaction with random sequences of appends, compactions, trims, restarts and reads.
 
 use tidegate_types::test_volume;
 
@@ -7,7 +7,7 @@ use super::*;
 #[derive(Debug, Clone)]
 enum Step {
     Append(Vec<(u8, bool)>, usize),
-    /// After this many ms, with this many bytes for the key map.
+    /// Advances the clock by the first value, in ms, and compacts with a key map of the second value, in bytes.
     Compact(i64, usize),
     Trim(prop::sample::Index),
     Reopen,

@@ -1,4 +1,4 @@
-//! Logs that compaction leaves as they are, and logs that a start refuses.
+//! Tests of the cases in which compaction leaves a log unchanged, or recovery rejects a log.
 
 use super::*;
 
@@ -63,7 +63,7 @@ fn a_trim_cancels_a_run() {
     assert_clean(&log, report.first_dirty);
 }
 
-/// A log that was never compacted is refused if offsets are missing. A compacted one is refused if they are missing
+/// A log that was never compacted is rejected if offsets are missing. A compacted one is rejected if they are missing
 /// between segments or in the active one.
 #[test]
 fn missing_offsets_are_compaction_or_damage() {
@@ -81,7 +81,7 @@ fn missing_offsets_are_compaction_or_damage() {
 
     let unnoted = whole.after_crash(Crash::KeepAll);
     unnoted.remove_file(&Path::new(ROOT).join("cleaner-offset-checkpoint")).unwrap();
-    // With the manifest, the start would not read the segments.
+    // With the manifest, recovery would not read the segments.
     unnoted.remove_file(&directory().join("segment-checkpoint")).unwrap();
     let lacking = whole.after_crash(Crash::KeepAll);
     lacking.remove_file(&directory().join(crate::files::segment_files::file_name(bases[1], "log"))).unwrap();
@@ -106,7 +106,7 @@ fn missing_offsets_are_compaction_or_damage() {
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let opened = open(&io);
         match what {
-            // These records are above the recovery point, so this may be a torn write that the start cuts.
+            // These records are above the recovery point, so this may be a torn write that recovery truncates.
             "a batch of the active segment" => {
                 assert!(opened.is_err() || opened.unwrap().log_end() == active, "{what}")
             }

@@ -1,4 +1,4 @@
-//! Checks while a node is running: changes during a check do not count as damage.
+//! Tests that verification does not report the concurrent changes of a running node as damage.
 
 use parking_lot::Mutex;
 

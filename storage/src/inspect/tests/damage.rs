@@ -1,11 +1,11 @@
-//! Damage of every kind is reported, and repaired without losing good batches.
+//! Tests that every kind of damage is reported, and is repaired without losing valid batches.
 
 use tidegate_types::test_volume;
 
 use super::*;
 use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
 
-/// The log start, the log end and all records after a start; `None` if the start fails.
+/// The log start, the log end and all records after a restart; `None` if recovery fails.
 fn start(disk: &Faulty) -> Option<(Offset, Offset, Vec<u64>)> {
     let (log, _) = open(disk).ok()?;
     let all = read_all(&log);
@@ -16,8 +16,8 @@ fn whole() -> Vec<u64> {
     (3..34).collect()
 }
 
-/// For every flipped bit in any file, there is a finding, or a start has the same result as without the damage. After a
-/// repair, the log can be opened and has a prefix of its records, or all of them if no `.log` file was damaged. The
+/// For every flipped bit in any file, there is a finding, or a restart has the same result as without the damage. After
+/// a repair, the log can be opened and has a prefix of its records, or all of them if no `.log` file was damaged. The
 /// originals still exist.
 #[test]
 fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
@@ -111,7 +111,7 @@ fn bytes_of_logs(disk: &Faulty) -> u64 {
     logs.map(|path| disk.length(&path).unwrap()).sum()
 }
 
-/// Damage with which a node refuses the partition, the offsets that stay, and those that are reported as lost.
+/// Damage with which a node rejects the partition, the offsets that stay, and those that are reported as lost.
 type Case = (&'static str, fn(&Faulty), std::ops::Range<u64>, Option<(u64, u64)>);
 
 fn flip(disk: &Faulty, base: u64, nth: u64) {
@@ -154,7 +154,7 @@ fn copy(disk: &Faulty, from: &Path, to: &Path) {
     disk.sync_dir(to.parent().unwrap()).unwrap();
 }
 
-/// Damage with which a node refuses the partition is reported. After a repair, the node opens the log with all good
+/// Damage with which a node rejects the partition is reported. After a repair, the node opens the log with all valid
 /// batches, the originals still exist, and there are no findings.
 #[test]
 fn logs_that_a_node_refuses_can_be_repaired() {
@@ -184,7 +184,7 @@ fn logs_that_a_node_refuses_can_be_repaired() {
     }
 }
 
-/// After a power cut at any step, a repair can be repeated. The log then opens with all good batches.
+/// After a power cut at any step, a repair can be repeated. The log then opens with all valid batches.
 #[test]
 fn an_interrupted_repair_can_be_repeated() {
     let mut cuts = 0;
@@ -202,7 +202,7 @@ fn an_interrupted_repair_can_be_repeated() {
                 }
                 cuts += 1;
                 let disk = disk.after_crash(crash);
-                // A node that starts now opens the valid part of the log or refuses it, and does not change the
+                // A node that starts now opens the valid part of the log or rejects it, and does not change the
                 // originals.
                 if let Some((_, _, read)) = start(&disk.after_crash(Crash::KeepAll)) {
                     assert_eq!(read, stays, "{what}, step {step}, {crash:?}");
@@ -220,7 +220,7 @@ fn an_interrupted_repair_can_be_repeated() {
     assert!(cuts > 500);
 }
 
-/// A compacted log can be cut in the same way, wherever the repair is interrupted. Its last segment, with missing
+/// A compacted log can be truncated in the same way, wherever the repair is interrupted. Its last segment, with missing
 /// offsets, never becomes the active one.
 #[test]
 fn a_compacted_log_can_be_cut() {
@@ -266,7 +266,8 @@ fn originals(disk: &Faulty) -> Vec<Vec<u8>> {
     logs.map(|path| crate::io::read_small(disk, &path).unwrap().unwrap()).collect()
 }
 
-/// If the node opens a log in spite of damage, nothing is cut unless the operator asks for it, and the plan says so.
+/// If the node opens a log in spite of damage, nothing is truncated unless the operator asks for it, and the plan says
+/// so.
 #[test]
 fn a_log_that_the_node_opens_is_not_cut_unasked() {
     for (base, first) in [(10, 14), (30, 30)] {
@@ -283,7 +284,7 @@ fn a_log_that_the_node_opens_is_not_cut_unasked() {
     }
 }
 
-/// Damage that a start corrects is a note, and a repair leaves it to the start.
+/// Damage that recovery corrects is a note, and a repair leaves it to recovery.
 #[test]
 fn damage_that_a_start_corrects_is_a_note() {
     // An incomplete write after the synced part.
@@ -299,11 +300,11 @@ fn damage_that_a_start_corrects_is_a_note() {
         (0, 1, Kind::TornTail, end),
         "{notes:?}"
     );
-    assert!(notes[0].reason.contains(&format!("cuts {} bytes", bytes.len() - 9)), "{}", notes[0].reason);
+    assert!(notes[0].reason.contains(&format!("truncates {} bytes", bytes.len() - 9)), "{}", notes[0].reason);
     assert!(repair(&disk, true).unwrap().iter().all(|plan| plan.actions.is_empty()));
     let (_, report) = open(&disk).unwrap();
     assert_eq!(report.cut_bytes, bytes.len() as u64 - 9);
-    // A good batch follows, so the damaged part was complete before.
+    // A valid batch follows, so the damaged part was complete before.
     let disk = stopped();
     let file = disk.open(&log_file(30)).unwrap();
     let mut bytes: Vec<u8> = torn.parts().concat();
@@ -312,13 +313,13 @@ fn damage_that_a_start_corrects_is_a_note() {
     file.write_all_at(&[&bytes], end).unwrap();
     let (findings, _) = find_all(&disk);
     assert!(
-        findings[0].reason.contains("good batches follow") && findings[0].reason.contains("durability=replicated"),
+        findings[0].reason.contains("valid batches follow") && findings[0].reason.contains("durability=replicated"),
         "{findings:?}"
     );
     assert!(open(&disk.after_crash(Crash::KeepAll)).is_err());
 }
 
-/// Lost indexes and checkpoints are notes. A repair writes them, so that the next start reads no segment.
+/// Lost indexes and checkpoints are notes. A repair writes them, so that the next startup reads no segment.
 #[test]
 fn lost_indexes_are_notes_and_are_written_again() {
     for lost in [
@@ -348,7 +349,7 @@ fn checkpoints_of_the_directory_are_written_again() {
         let file = disk.open(&path).or_else(|_| disk.create(&path)).unwrap();
         file.set_len(0).unwrap();
         file.write_all_at(&[b"nonsense"], 0).unwrap();
-        // Without the high watermarks, a start cannot report lost records. It needs nothing else of them.
+        // Startup needs the high watermarks only to report lost records.
         let stops = name != HIGH_WATERMARK;
         assert_eq!(store(&disk.after_crash(Crash::KeepAll)).is_err(), stops, "{name}");
         let (damage, notes) = find_all(&disk);

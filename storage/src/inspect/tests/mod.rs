@@ -1,4 +1,4 @@
-//! Checking, showing and repairing data directories.
+//! Tests of verifying, dumping and repairing data directories.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -169,7 +169,7 @@ fn repair(disk: &Faulty, cut_all: bool) -> Result<Vec<RepairPlan>, Error> {
     Ok(plans)
 }
 
-/// There are no findings about an intact data directory, also after a kill.
+/// There are no findings about an intact data directory, even after a kill.
 #[test]
 fn an_intact_directory_has_no_findings() {
     let disk = stopped();

@@ -1,4 +1,4 @@
-//! Repair plans for given check results.
+//! Tests which repair plan is made for a given verification result.
 
 use super::super::partition::PartitionCheck;
 use super::super::repair_plan::plan;
@@ -37,7 +37,7 @@ fn segment(base: u64, end: u64) -> SegmentCheck {
     }
 }
 
-/// A segment with `bytes` damaged bytes after `good_end`, which a start reads.
+/// A segment with `bytes` damaged bytes after `good_end`, which recovery reads.
 fn damaged(base: u64, good_end: u64, bytes: u64) -> SegmentCheck {
     let stop = Some(Damage { bytes, reason: "rot".to_owned() });
     SegmentCheck {
@@ -128,8 +128,8 @@ fn assert_plan(
     assert!(copied.is_none_or(|cut| last_aside.is_some_and(|aside| aside < cut)), "{what}: aside before it is cut");
 }
 
-/// The damaged segment and those after it are copied or moved before anything is cut, and the checkpoints come last.
-/// Good segments are not changed. Lost records are reported.
+/// The damaged segment and those after it are copied or moved before anything is truncated, and the checkpoints come
+/// last. Good segments are not changed. Lost records are reported.
 #[test]
 fn repairs_of_damaged_segments_are_planned() {
     assert_plan("whole", vec![segment(0, 10), segment(10, 20)], |_| {}, true, "", None);
@@ -252,7 +252,7 @@ fn repairs_of_missing_and_surplus_segments_are_planned() {
     );
 }
 
-/// Lost indexes and checkpoints are made again, and a compaction is finished first. A torn tail is left to the start.
+/// Lost indexes and checkpoints are rebuilt, and a compaction is finished first. A torn tail is left to recovery.
 #[test]
 fn repairs_of_small_files_and_interrupted_writes_are_planned() {
     assert_plan(

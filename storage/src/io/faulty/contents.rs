@@ -1,4 +1,4 @@
-//! The content of a file in the page cache and on the disk.
+//! Simulates a file's contents, both in the page cache and on disk.
 //!
 //! The system may write each sector, or page, from the page cache to the disk at any time. So after a power cut, each
 //! sector has one of the states that it has had since the last sync, independently of the others. New sectors that were
@@ -17,7 +17,8 @@ const BLOCK: usize = 4096;
 pub(super) struct FaultRates {
     /// The unit that is written completely or not at all: a sector of 512 bytes, or a page of 4,096.
     pub(super) sector: usize,
-    /// Whether changes of lengths and of directories reach the disk in order.
+    /// Whether the simulated file system is journaling, so that changes to file lengths and directories reach the disk
+    /// in order.
     pub(super) has_journal: bool,
 }
 
@@ -34,7 +35,7 @@ pub(super) struct Contents {
     pub(super) durable: Vec<u8>,
     /// Changes since the last sync.
     pending: Vec<Change>,
-    /// The last change, if the power was cut during it.
+    /// The change to the file that was in progress when the simulated power cut happened, if any.
     under_way: Option<Change>,
 }
 
@@ -69,7 +70,7 @@ impl Contents {
         self.pending.push(change);
     }
 
-    /// Adds a change during which the power was cut. It may be done or not.
+    /// Adds a change that a power cut interrupted. It may or may not take effect.
     pub(super) fn may_change(&mut self, change: Change) {
         self.under_way = Some(change.clone());
         self.pending.push(change);
@@ -81,7 +82,7 @@ impl Contents {
         }
     }
 
-    /// A failed sync. Later syncs write nothing of these changes. The page cache either still has them or drops them.
+    /// Simulates a failed sync. Later syncs do not write the pending changes, and the page cache may keep or drop them.
     pub(super) fn fail_sync(&mut self, random: &mut SplitMix) {
         self.durable = self.after(FaultRates::draw(random), random);
         self.pending.clear();
@@ -107,10 +108,10 @@ impl Contents {
     /// The content of the disk after a power cut.
     pub(super) fn after(&self, rates: FaultRates, random: &mut SplitMix) -> Vec<u8> {
         let mut bytes = self.durable.clone();
-        // Sectors that get no later write.
+        // Sectors that have lost a write, and therefore lose all later writes too.
         let mut finished: BTreeSet<usize> = BTreeSet::new();
-        // The position of a lost truncation. Data written after it went to new blocks, which the file does not have
-        // without it.
+        // The position of a truncation that did not reach the disk. Later writes beyond it went to new blocks, so they
+        // are lost together with the truncation.
         let mut found_below = usize::MAX;
         for change in &self.pending {
             match change {
@@ -125,7 +126,7 @@ impl Contents {
                     }
                 }
                 Change::Write { position, bytes: written } => {
-                    // All sectors arrive, none, or each by chance.
+                    // Either all sectors reach the disk, or none, or a random subset.
                     let luck = random.below(3);
                     for (sector, part) in sectors(*position, written.len(), rates.sector) {
                         let arrives = luck == 2 || luck == 1 && random.one_in(2);
@@ -147,7 +148,7 @@ impl Contents {
     }
 }
 
-/// The sectors of a write, each with its part of the data.
+/// Splits a write at sector boundaries, because a power cut can keep or lose each sector separately.
 fn sectors(position: usize, length: usize, sector: usize) -> impl Iterator<Item = (usize, Range<usize>)> {
     let end = position + length;
     (position / sector..end.div_ceil(sector)).filter(move |_| length > 0).map(move |n| {
@@ -184,8 +185,8 @@ mod tests {
         assert_eq!(seen.len(), 2 * 3 * 2, "everything else is: {seen:?}");
     }
 
-    /// With a journal, writes after a truncation are lost if the truncation is. Data that a failed sync did not write
-    /// is lost for good.
+    /// On a journaling file system, a crash that undoes a truncation also loses the writes after it. Data that a failed
+    /// sync did not write is lost permanently.
     #[test]
     fn truncations_are_kept_in_order_by_a_journal() {
         let mut file = Contents::all_durable(vec![1; 10_000]);

@@ -8,7 +8,7 @@ use super::plan::Operation;
 use super::{Faulty, Step, power_is_out};
 use crate::io::{File, Lock};
 
-/// An open file. Its content stays after the file was removed.
+/// An open file on the simulated disk. It stays readable after the file is deleted.
 #[derive(Debug)]
 pub(super) struct FaultyFile {
     pub(super) disk: Faulty,
@@ -49,7 +49,7 @@ impl File for FaultyFile {
                 }
             }
             Step::Cut => {
-                // Any part of it may reach the disk.
+                // Any part of the write may reach the disk.
                 state.date(self.inode);
                 state.contents(self.inode)?.may_change(Change::Write { position, bytes });
                 return Err(power_is_out());

@@ -2,8 +2,8 @@
 //! and directory entries need a sync of their own. Operations can fail or block at a selected step, and the disk can be
 //! full.
 //!
-//! The disk behaves as ext4 and xfs may behave. It keeps what every file system keeps: a sector is written completely
-//! or not at all, a rename is one change, and a finished sync is durable.
+//! The simulation allows the behaviour that ext4 and XFS may show. It provides the guarantees common to all file
+//! systems: a sector write is atomic, a rename is atomic, and a completed sync is durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +28,7 @@ pub(crate) use random::SplitMix;
 use random::SplitMix;
 use tree::{Node, ROOT, Tree};
 
-/// The disk. Clones share their state.
+/// A simulated disk that injects faults. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Faulty {
     state: Arc<Mutex<State>>,
@@ -54,10 +54,10 @@ struct State {
     boot: u64,
 }
 
-/// The result of a step.
+/// The outcome of a step, which is one operation that modifies the disk.
 enum Step {
     Done,
-    /// The power is cut during the step.
+    /// The power is cut during this disk operation.
     Cut,
     Failed(io::ErrorKind),
 }
@@ -67,7 +67,7 @@ fn power_is_out() -> io::Error {
 }
 
 impl State {
-    /// Counts a step and returns its result.
+    /// Counts one operation that modifies the disk, and decides from the fault plan whether it succeeds.
     fn step(&mut self, operation: Operation) -> io::Result<Step> {
         let step = self.steps;
         self.steps += 1;
@@ -81,12 +81,13 @@ impl State {
         }
     }
 
-    /// An operation that changes nothing is not counted, but it may fail.
+    /// Fails a read-only operation if the fault plan says so. Such operations are not counted as steps (disk
+    /// modifications).
     fn check_failure(&mut self, operation: Operation) -> io::Result<()> {
         self.plan.failure_of(operation).map_or(Ok(()), |kind| Err(kind.into()))
     }
 
-    /// A step that changes entries of directories.
+    /// Applies a change to directory entries, subject to the planned faults.
     fn change_tree(&mut self, operation: Operation, change: tree::Change) -> io::Result<()> {
         match self.step(operation)? {
             Step::Done => self.tree.change(change),
@@ -152,7 +153,8 @@ impl State {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// The space that all files and entries take. Files without a name take none.
+    /// The disk space used by all files and directory entries, in bytes. Deleted files that are still open do not
+    /// count.
     fn used(&self) -> u64 {
         let files = self.tree.now.values().filter_map(|node| match node {
             Node::File(inode) => self.files.get(inode),
@@ -169,7 +171,7 @@ impl State {
         if self.plan.entry_bytes > self.room() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    /// How much of a failed operation is done.
+    /// Chooses how many bytes of a failed operation take effect.
     fn part_of(&mut self, length: usize) -> usize {
         if self.plan.seed == 0 { 0 } else { usize::try_from(self.random.below(length as u64 + 1)).unwrap_or(0) }
     }
@@ -181,12 +183,13 @@ impl Faulty {
         Self::default()
     }
 
-    /// Blocks without holding the lock, so that only the calling thread waits.
+    /// Simulates a slow disk by waiting for the delay that `pick` selects. The disk's lock is released meanwhile, so
+    /// only the calling thread waits.
     fn stall(&self, pick: impl Fn(&FaultPlan) -> Duration) {
         let mut state = self.state();
         let delay = pick(&state.plan);
         if !delay.is_zero() {
-            // Only an endless stall ends with its plan.
+            // A new fault plan ends an unlimited stall, but does not shorten a finite one.
             self.replanned.wait_while_for(
                 &mut state,
                 |state| delay < Duration::MAX || pick(&state.plan) == delay,
@@ -199,7 +202,7 @@ impl Faulty {
         self.state.lock()
     }
 
-    /// Replaces the faults. The step count continues.
+    /// Replaces the plan of faults to inject. The count of disk operations (steps) is not reset.
     pub fn set_plan(&self, plan: FaultPlan) {
         let mut state = self.state();
         state.random = SplitMix(plan.seed);
@@ -207,7 +210,7 @@ impl Faulty {
         self.replanned.notify_all();
     }
 
-    /// The number of steps so far.
+    /// The number of steps (operations that modify the disk) so far.
     pub fn steps(&self) -> u64 {
         self.state().steps
     }
@@ -222,7 +225,7 @@ impl Faulty {
         self.state().is_off
     }
 
-    /// The bytes of all files.
+    /// The space in use on the simulated disk, in bytes.
     pub fn used(&self) -> u64 {
         self.state().used()
     }
@@ -232,7 +235,8 @@ impl Faulty {
         self.state().sync_count
     }
 
-    /// The disk after a crash: without faults and locks, and with the unsynced changes that `crash` leaves.
+    /// Returns the disk as a restarted process would find it. `crash` decides which unsynced changes survive. The new
+    /// disk has no planned faults and no file locks.
     #[must_use]
     pub fn after_crash(&self, crash: Crash) -> Self {
         let state = self.state();

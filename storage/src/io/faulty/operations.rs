@@ -1,4 +1,4 @@
-//! The operations of the simulated disk on its directory tree.
+//! Implements `Io` for the simulated disk: creating, opening, renaming and removing files and directories.
 
 use std::io;
 use std::path::Path;

@@ -1,22 +1,24 @@
-//! Which faults a simulated disk has, and when.
+//! Describes which faults the simulated disk injects, and when.
 
 use std::io;
 use std::time::Duration;
 
-/// The faults of a disk. Writes, syncs, truncations and changes of directories are steps, which are counted from 0.
+/// The faults that a simulated disk injects. Faults are scheduled by *step*: each write, sync, truncation or directory
+/// change is one step, counted from 0.
 #[derive(Debug, Clone, Default)]
 pub struct FaultPlan {
-    /// The power is cut at this step. The step may be done in part; all later ones fail.
+    /// The number of the step (disk modification) during which the power is cut. That step may partly take effect, and
+    /// all later steps fail.
     pub cut_at: Option<u64>,
-    /// This step fails with this error; later ones work.
+    /// The number of a step (disk modification) that fails, and its error. Later steps succeed.
     pub fail_at: Option<(u64, io::ErrorKind)>,
-    /// Kinds of operations that fail, once, for some time or always.
+    /// Rules that make certain kinds of disk operations fail once, several times or always.
     pub failures: Vec<Failure>,
     /// The size of the disk in bytes. Writes beyond it fail with [`io::ErrorKind::StorageFull`].
     pub capacity: Option<u64>,
     /// How many bytes of the capacity each directory entry takes.
     pub entry_bytes: u64,
-    /// How long each sync takes. With [`Duration::MAX`] it takes until there is another plan.
+    /// How long each sync takes. With [`Duration::MAX`], syncs block until the plan is replaced.
     pub sync_delay: Duration,
     /// How long each write takes.
     pub write_delay: Duration,
@@ -24,8 +26,8 @@ pub struct FaultPlan {
     pub removal_delay: Duration,
     /// How long the removal of a segment's `.log` file takes.
     pub segment_removal_delay: Duration,
-    /// Selects how much of a failed write is written, what a failed sync leaves, and the order of directory listings.
-    /// With 0, a failed write and a failed sync leave nothing, and listings are sorted.
+    /// A random seed that selects how much of a failed write is written, what a failed sync leaves, and the order of
+    /// directory listings. With 0, a failed write and a failed sync leave nothing, and listings are sorted.
     pub seed: u64,
 }
 
@@ -46,21 +48,22 @@ pub enum Operation {
     Remove,
 }
 
-/// Operations that fail.
+/// A rule that makes operations of the simulated disk fail.
 #[derive(Debug, Clone)]
 pub struct Failure {
-    /// The kind of operation; `None` means all kinds.
+    /// The kind of disk operation that fails; `None` means all kinds.
     pub on: Option<Operation>,
-    /// How many operations succeed before.
+    /// How many operations succeed before the first failure.
     pub skip: u64,
     /// How many operations fail; [`u64::MAX`] means all.
     pub times: u64,
-    /// Their error.
+    /// The error that the failing operations return.
     pub kind: io::ErrorKind,
 }
 
 impl FaultPlan {
-    /// Counts an operation. Returns its error if it fails.
+    /// Counts a disk operation against the failure rules. Returns the error to inject, if a rule makes the operation
+    /// fail.
     pub(super) fn failure_of(&mut self, operation: Operation) -> Option<io::ErrorKind> {
         for failure in self.failures.iter_mut().filter(|failure| failure.on.is_none_or(|on| on == operation)) {
             if failure.skip > 0 {
@@ -74,17 +77,18 @@ impl FaultPlan {
     }
 }
 
-/// What happens to changes that were not synced.
+/// The kind of simulated crash, which decides what happens to unsynced changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
-    /// All are lost.
+    /// The crash loses all unsynced changes.
     LoseAll,
-    /// All are on the disk.
+    /// All unsynced changes reach the disk before the crash.
     KeepAll,
     /// Only the process was killed: all changes are still in the page cache, but not on the disk.
     Kill,
-    /// The seed selects a state that each sector and each directory has had since its last sync. It also selects
-    /// whether the file system has a journal. With a journal, changes of a directory are kept up to some point, and
-    /// changes after a truncation only together with it. Without one, any change may be lost alone.
+    /// Each sector and each directory reverts to a state that it has had since its last sync, chosen by the seed. The
+    /// seed also decides whether the file system is journaling. If so, a directory's changes survive in order up to
+    /// some point, and writes after a truncation survive only if the truncation does. If not, any change may be lost
+    /// independently.
     Random(u64),
 }

@@ -1,6 +1,6 @@
 //! A small random generator with a reproducible sequence (SplitMix64 by Steele, Lea and Flood).
 
-/// The generator, with its state.
+/// A seeded pseudo-random number generator, which makes injected faults reproducible.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SplitMix(pub(crate) u64);
 
@@ -12,7 +12,7 @@ impl SplitMix {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which must not be 0.
+    /// Returns a random number below `bound`, which must not be 0.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
@@ -22,7 +22,7 @@ impl SplitMix {
         self.below(odds) == 0
     }
 
-    /// One of the given values.
+    /// Returns one of the given values at random.
     #[cfg(test)]
     pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[usize::try_from(self.below(of.len() as u64)).unwrap()]

@@ -1,4 +1,4 @@
-//! The entries of all directories: as programs see them, and as they are on the disk.
+//! Simulates directory entries, both as programs see them and as they are stored on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub(super) enum Node {
     File(u64),
 }
 
-/// A change of an entry. A rename is one change and is never done in part.
+/// A change to a directory entry. A rename is a single, atomic change.
 #[derive(Debug, Clone)]
 pub(super) enum Change {
     Put(Entry, Node),
@@ -71,7 +71,7 @@ impl Tree {
         self.pending.push(change);
     }
 
-    /// Adds a change during which the power was cut. It may be done or not.
+    /// Adds a change that a power cut interrupted. It may or may not take effect.
     pub(super) fn may_change(&mut self, change: Change) {
         self.pending.push(change);
     }
@@ -89,7 +89,8 @@ impl Tree {
         }
     }
 
-    /// The state after the process was killed: the memory of the system has all changes.
+    /// Returns the directories as they are after the process is killed: no change is lost, because the kernel keeps
+    /// running.
     pub(super) fn killed(self) -> Self {
         let mut now = self.durable.clone();
         self.pending.iter().for_each(|change| change.apply(&mut now));
@@ -106,7 +107,8 @@ impl Tree {
         Self::all_durable(self.durable.clone())
     }
 
-    /// The files that have a name, or may get one by a pending change.
+    /// The inodes of the files that have a directory entry, or could have one after a crash because of an unsynced
+    /// change.
     pub(super) fn files(&self) -> BTreeSet<u64> {
         let pending = self.pending.iter().filter_map(|change| match change {
             Change::Put(_, node) | Change::Rename(_, _, node) => Some(node),

@@ -1,14 +1,16 @@
-//! Opening a log. Recovery uses segments as the manifest (`segment-checkpoint`) describes them, and reads the rest
-//! batch by batch. It cuts an incomplete write at the log's end, and refuses any other damage.
+//! Recovers a log when it is opened. Recovery trusts the data that the manifest (`segment-checkpoint`) describes, and
+//! reads the rest batch by batch. It truncates an incomplete write at the end of the log, and rejects a log with any
+//! other damage.
 //!
 //! | segment | what recovery does |
 //! |---|---|
 //! | has the length that the manifest says | uses it without reading it |
 //! | is longer | reads the bytes after the known ones |
-//! | is shorter | refuses the log: synced records are lost |
+//! | is shorter | rejects the log: synced records are lost |
 //! | is not in the manifest | reads all of it |
 //!
-//! Recovery first finishes an interrupted truncation or compaction, and removes the files that a trim has left.
+//! Recovery first finishes an interrupted truncation or compaction, and removes leftover segments below the log start
+//! offset.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -51,7 +53,7 @@ pub(crate) fn open(
     now: Moment,
 ) -> Result<(PartitionLog, RecoveryReport), Error> {
     let io = disk.io.as_ref();
-    // Before the checkpoints are read: a truncation lowers them.
+    // This must run before the checkpoints are read, because a truncation lowers them.
     truncate_files::finish_interrupted(disk, directory, &checkpoints)?;
     let start = checkpoints.log_start.get();
     finish_interrupted(io, directory)?;
@@ -110,7 +112,7 @@ pub(crate) fn open(
     Ok((log, report))
 }
 
-/// A log without records. Its segment and its epochs are on the disk.
+/// Builds an empty log whose first segment and leader epochs are already on disk.
 pub(crate) fn empty(
     disk: &Disk,
     directory: &Path,
@@ -138,7 +140,8 @@ pub(crate) fn empty(
     (log, report)
 }
 
-/// The leader epochs of the offsets `log`: those that were `read` from its batches, or else the stored ones.
+/// Returns the leader epochs for the offset range `log`: the epochs `read` from its batches if available, otherwise the
+/// stored epochs.
 fn restore_epochs(
     io: &dyn Io,
     directory: &Path,
@@ -155,7 +158,7 @@ fn restore_epochs(
     Ok(epochs)
 }
 
-/// The base offsets of the segments in a log's directory, in order, and those of segments that have both index files.
+/// Returns the sorted base offsets of all segments in a log's directory, and the subset that has both index files.
 fn segment_bases(io: &dyn Io, directory: &Path) -> Result<(Vec<Offset>, HashSet<Offset>), Error> {
     let entries = io.list(directory).map_err(Error::io("list", directory))?;
     let names: HashSet<_> = entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();

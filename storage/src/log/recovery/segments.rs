@@ -1,4 +1,4 @@
-//! Recovering the segments of a log, in order.
+//! Recovers a log's segments one by one, oldest first.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -24,56 +24,56 @@ use crate::segment::{ActiveSegment, Segment, read_indexes};
 pub struct RecoveryReport {
     /// The number of segments.
     pub segments: usize,
-    /// Bytes that were read and checked.
+    /// The number of segment bytes that recovery read and checked.
     pub scanned_bytes: u64,
-    /// Bytes of an incomplete write that were cut. They were never acknowledged.
+    /// The size of the incomplete write that recovery truncated. These bytes were never acknowledged.
     pub cut_bytes: u64,
-    /// The error in the first of these bytes.
+    /// Why the truncated bytes were not a valid batch.
     pub cut_reason: Option<String>,
-    /// The number of offsets after the log's end that were readable before. Only a topic that does not sync each write
-    /// can lose them, when its machine goes down.
+    /// The number of previously readable offsets that now lie beyond the log end. Only a topic that does not sync each
+    /// write can lose records this way, when its machine goes down.
     pub lost_records: u64,
-    /// Whether the leader epochs were lost, and were read from a compacted log. They may then begin too late, or be
-    /// missing.
+    /// Whether lost leader epochs were rebuilt from a compacted log, in which case some may be missing or start too
+    /// late.
     pub has_unsure_epochs: bool,
-    /// The first offset that is kept.
+    /// The log start offset after recovery.
     pub log_start: Offset,
-    /// The next offset to be assigned.
+    /// The log end offset after recovery.
     pub log_end: Offset,
 }
 
-/// What the recovery of a log needs to know.
+/// The inputs for recovering one log.
 pub(super) struct RecoveryScope<'a> {
     pub(super) disk: &'a Disk,
     pub(super) directory: &'a Path,
     pub(super) config: LogConfig,
     pub(super) bounds: RecoveryBounds,
-    /// Segments that need not be read.
+    /// The entries of `segment-checkpoint`, which describe synced data that recovery need not scan.
     pub(super) manifest: &'a [ManifestEntry],
     /// Segments that have both index files.
     pub(super) indexed: HashSet<Offset>,
     /// Whether offsets may be missing in sealed segments. Compaction never changes the last segment.
     pub(super) was_compacted: bool,
-    /// In ms of the wall clock.
+    /// The current wall-clock time, in ms.
     pub(super) now: i64,
 }
 
 /// The recovery of a log, segment by segment.
 pub(super) struct SegmentRecovery<'a> {
     scope: RecoveryScope<'a>,
-    /// The last arrival in the segments so far.
+    /// The time of the latest append to the segments recovered so far.
     last_arrival: i64,
-    /// The offset after the segments so far.
+    /// The end offset of the segments recovered so far.
     pub(super) log_end: Offset,
     /// Leader epochs of the batches that were read.
     pub(super) epochs: LeaderEpochs,
     scanned_bytes: u64,
-    /// The incomplete write that was cut.
+    /// The incomplete write that was truncated.
     cut: Option<Damage>,
 }
 
 impl<'a> SegmentRecovery<'a> {
-    /// Begins with the segment at `first`.
+    /// Starts the recovery of a log whose first segment has base offset `first`.
     pub(super) fn new(scope: RecoveryScope<'a>, first: Offset) -> Self {
         Self {
             scope,
@@ -99,8 +99,8 @@ impl<'a> SegmentRecovery<'a> {
         }
     }
 
-    /// Recovers a segment that another one follows, which begins at `next`. Returns its manifest entry, unless its
-    /// indexes cannot be written.
+    /// Recovers a sealed segment whose successor starts at `next`. Also returns the segment's entry for
+    /// `segment-checkpoint`, which lets the next recovery skip it, or `None` if its indexes cannot be written.
     pub(super) fn sealed(
         &mut self,
         base: Offset,
@@ -122,13 +122,13 @@ impl<'a> SegmentRecovery<'a> {
         let (segment, _) = self.read(base, &path, known, false)?;
         let written = segment.write_indexes(self.scope.disk.io.as_ref(), self.log_end);
         if let Err(error) = &written {
-            tracing::warn!(%error, "the indexes of a segment were not written");
+            tracing::warn!(%error, "could not write a segment's indexes; they will be rebuilt when needed");
         }
         let entry = written.ok();
         Ok((segment.seal(self.scope.disk, self.log_end, entry.as_ref(), self.scope.was_compacted), entry))
     }
 
-    /// Recovers the last segment. Returns its manifest entry if that is still right.
+    /// Recovers the last segment. Also returns its entry in `segment-checkpoint`, if that entry is still accurate.
     pub(super) fn active(&mut self, base: Offset) -> Result<(ActiveSegment, Option<ManifestEntry>), Error> {
         let path = self.scope.directory.join(file_name(base, "log"));
         self.check_start(&path, base)?;
@@ -149,7 +149,8 @@ impl<'a> SegmentRecovery<'a> {
         })
     }
 
-    /// Sets the arrivals of a segment that was read. They are estimated for the bytes that the manifest does not cover.
+    /// Sets the first and last append times of a scanned segment. They are estimated for data that `segment-checkpoint`
+    /// does not describe.
     fn set_arrivals(&mut self, segment: &ActiveSegment, known: Option<ManifestEntry>, modified: Option<i64>) {
         let arrivals = &segment.shared().arrivals;
         if let Some(known) = known {
@@ -161,7 +162,8 @@ impl<'a> SegmentRecovery<'a> {
         self.last_arrival = self.last_arrival.max(arrivals.get().last);
     }
 
-    /// Reads the part of a segment that the manifest does not cover. Returns whether there is a part that it covers.
+    /// Scans the part of a segment that `segment-checkpoint` does not list as synced. Also returns whether any part
+    /// could be skipped.
     fn read(
         &mut self,
         base: Offset,
@@ -169,7 +171,7 @@ impl<'a> SegmentRecovery<'a> {
         known: Option<ManifestEntry>,
         is_last: bool,
     ) -> Result<(ActiveSegment, bool), Error> {
-        // Cutting the file would change this time.
+        // Read the modification time first, because truncating the file would change it.
         let modified = self.scope.disk.io.modified(path).ok();
         let file = self.scope.disk.io.open(path).map_err(Error::io("open", path))?;
         let resumed = self.resume(path, &file, known)?;
@@ -192,7 +194,7 @@ impl<'a> SegmentRecovery<'a> {
         Ok((segment, is_resumed))
     }
 
-    /// Reads the batches after those that `segment` has. Returns the damage after the last good one.
+    /// Reads the batches that follow those already in `segment`. Returns any damage after the last valid batch.
     fn scan(
         &mut self,
         segment: &mut ActiveSegment,
@@ -216,7 +218,8 @@ impl<'a> SegmentRecovery<'a> {
         Ok(Some(Damage { bytes, reason }))
     }
 
-    /// The segment as far as the manifest covers it; `None` if it covers nothing or an index is lost.
+    /// Restores the part of a segment that `segment-checkpoint` lists as synced, without scanning it. Returns `None` if
+    /// there is no such part or an index is lost.
     fn resume(
         &self,
         path: &Path,
@@ -239,7 +242,7 @@ impl<'a> SegmentRecovery<'a> {
         Ok(Some(ActiveSegment::resumed(&known, path.to_owned(), Arc::clone(file), indexes, Some(&first), interval)))
     }
 
-    /// Cuts the end of a segment if it is an incomplete write.
+    /// Truncates the damaged end of a segment if it is an incomplete write, and returns an error otherwise.
     fn cut_or_refuse(
         &mut self,
         segment: &mut ActiveSegment,
@@ -258,7 +261,10 @@ impl<'a> SegmentRecovery<'a> {
             return Err(Error::Corrupt { path, position, reason: format!("{}; {why}", damage.reason) });
         }
         segment.cut_to_end().map_err(Error::io("truncate", &path))?;
-        tracing::warn!(path = %path.display(), position, cut_bytes = damage.bytes, reason = %damage.reason, "cut a torn tail");
+        tracing::warn!(
+            path = %path.display(), position, cut_bytes = damage.bytes, reason = %damage.reason,
+            "truncated an incomplete write at the end of the log"
+        );
         self.cut = Some(damage);
         Ok(())
     }

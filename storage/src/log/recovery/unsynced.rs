@@ -1,4 +1,4 @@
-//! Bytes that are in the page cache but perhaps not on the disk: recovery makes them durable before it uses them.
+//! Makes data that may exist only in the page cache durable before recovery relies on it.
 
 use std::path::Path;
 
@@ -10,8 +10,8 @@ use crate::files::suspect_segments::RewrittenSegment;
 use crate::segment::ActiveSegment;
 use crate::segment::disk::Disk;
 
-/// Copies the last segment if a sync of it has failed. The page cache may have bytes that are not on the disk and that
-/// no sync would write.
+/// Replaces the last segment with a fresh copy if a sync of it has failed, because the page cache may then hold bytes
+/// that are not on the disk and that no later sync would write.
 pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let Some(last) = bases.last() else { return Ok(()) };
@@ -19,30 +19,33 @@ pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -
         return Ok(());
     }
     let path = directory.join(file_name(*last, "log"));
-    tracing::warn!(path = %path.display(), "a sync has failed; the segment is written anew");
+    tracing::warn!(path = %path.display(), "rewriting the segment because an earlier sync failed");
     let file = io.open(&path).map_err(Error::io("open", &path))?;
     let bytes = file.len().map_err(Error::io("read the length of", &path))?;
     let copy = RewrittenSegment::copy(io, directory, *last, file.as_ref(), bytes)?;
-    // Retention uses the file's time if the manifest has no arrivals.
+    // Retention uses the file's modification time if the manifest has no arrival times.
     if let Ok(modified) = io.modified(&path)
         && let Err(error) = copy.file.set_modified(modified)
     {
-        tracing::warn!(path = %path.display(), %error, "the file's time was not kept; its records stay longer");
+        tracing::warn!(
+            path = %path.display(), %error,
+            "could not preserve the file's modification time; retention may keep its records longer"
+        );
     }
     copy.install(io, directory, *last)
 }
 
-/// Syncs the active segment. After a kill, the page cache may have bytes that are not on the disk, and from now on they
-/// count as synced.
+/// Syncs the active segment. After a kill, some of its bytes may be only in the page cache, but the recovered log
+/// treats all of them as synced.
 pub(crate) fn make_durable(disk: &Disk, directory: &Path, active: &mut ActiveSegment) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let path = active.shared().path.clone();
-    // Zeros after the batches.
+    // Remove the preallocated zeros after the batches.
     if io.length(&path).map_err(Error::io("read the length of", &path))? > active.bytes() {
         active.cut_to_end().map_err(Error::io("truncate", &path))?;
     }
     if let Err(source) = active.sync() {
-        // A second sync could succeed without writing anything, so the next start must copy the segment.
+        // A second sync could succeed without writing anything, so the next startup must copy the segment.
         disk.suspects.add(io, directory);
         return Err(Error::Io { action: "sync", path, source });
     }

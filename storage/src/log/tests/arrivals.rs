@@ -1,5 +1,4 @@
-//! A log keeps the arrival times of its records over restarts and compactions. An estimate is never earlier than the
-//! real time.
+//! Tests that arrival times survive restarts and compactions, and that an estimate is never earlier than the real time.
 
 use super::*;
 use crate::compaction::{CompactionPolicy, CompactionRun};
@@ -114,8 +113,8 @@ fn compaction_keeps_arrivals() {
     }
 }
 
-/// A clock that is behind at a start makes no record older. If it is corrected while the log is open, the next start
-/// uses the right arrivals.
+/// A clock that is behind at a restart makes no record older. If it is corrected while the log is open, the next
+/// startup uses the right arrival times.
 #[test]
 fn a_wrong_clock_makes_no_record_older() {
     let config = config();

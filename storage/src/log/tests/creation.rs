@@ -1,4 +1,4 @@
-//! Logs that are created together.
+//! Tests of creating many logs together.
 
 use super::*;
 use crate::NewLog;

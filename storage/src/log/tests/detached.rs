@@ -1,4 +1,4 @@
-//! Syncs that run while the log takes the next appends.
+//! Tests of background syncs, which run while the log accepts further appends.
 
 use super::*;
 
@@ -46,7 +46,7 @@ fn a_failure_reaches_the_next_sync() {
     assert!(log.sync().is_err() && log.synced_end() == Offset::ZERO);
 }
 
-/// While a sync is stalled, the unsynced bytes stay below what recovery takes for an incomplete write.
+/// While a sync is stalled, the unsynced bytes never exceed the size that recovery accepts as an incomplete write.
 #[test]
 fn unsynced_bytes_are_bounded() {
     let (_, mut log) = start();

@@ -1,4 +1,4 @@
-//! Ranges of files hold the same batches as a read, also over several segments.
+//! Tests that located file ranges contain the same batches as a read, including across segments.
 
 use tidegate_types::BatchHeader;
 
@@ -107,7 +107,7 @@ fn a_range_can_be_read_after_a_trim() {
     assert!(ranges[0].is_cached().unwrap(), "what was loaded is cached");
 }
 
-/// Reading a range fails if its file was cut below it.
+/// Reading a range fails if its file was truncated below it.
 #[test]
 fn a_cut_file_is_an_error() {
     let log = filled(&Faulty::new(), 2);

@@ -1,4 +1,4 @@
-//! One log on a simulated disk.
+//! Tests of a single log on a simulated disk.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -215,7 +215,7 @@ fn scripted() -> Vec<Step> {
     ]
 }
 
-/// After a power cut at any write or sync, the next start finds all acknowledged batches, and the others up to some
+/// After a power cut at any write or sync, the next startup finds all acknowledged batches, and the others up to some
 /// offset.
 #[test]
 fn a_crash_at_every_step_leaves_a_prefix_with_every_acknowledged_batch() {
@@ -234,8 +234,8 @@ fn a_crash_at_every_step_leaves_a_prefix_with_every_acknowledged_batch() {
     }
 }
 
-/// All records that a start shows survive the next power cut, also if they were only in the page cache before the
-/// start.
+/// All records that are visible after recovery survive the next power cut, even if they were only in the page cache
+/// before.
 #[test]
 fn records_that_a_start_shows_survive_a_power_cut() {
     let whole = Faulty::new();
@@ -306,7 +306,7 @@ fn segment_path(base: u64) -> PathBuf {
     Path::new(ROOT).join("t-0").join(crate::files::segment_files::file_name(Offset::new(base).unwrap(), "log"))
 }
 
-/// Damage in the middle of a log is refused. The error has path and position, and the file does not change.
+/// Damage in the middle of a log is rejected. The error has path and position, and the file does not change.
 #[test]
 fn a_corrupt_middle_is_refused() {
     let disk = Faulty::new();
@@ -334,7 +334,7 @@ fn a_corrupt_middle_is_refused() {
     }
 }
 
-/// Damage below the recovery point is never cut as an incomplete write, not even in the last segment.
+/// Damage below the recovery point is never truncated as an incomplete write, not even in the last segment.
 #[test]
 fn damage_below_the_recovery_point_is_refused() {
     let disk = Faulty::new();
@@ -368,8 +368,8 @@ fn ten_synced_writes() -> Faulty {
     disk.after_crash(Crash::Kill)
 }
 
-/// A changed bit in an acknowledged batch of the last segment is refused, also without a recovery point. Only in the
-/// last batch it may pass for an incomplete write.
+/// A changed bit in an acknowledged batch of the last segment is rejected, even without a recovery point. Only in the
+/// last batch it may be mistaken for an incomplete write.
 #[test]
 fn rot_in_the_last_segment_is_refused() {
     let whole = ten_synced_writes();
@@ -384,8 +384,8 @@ fn rot_in_the_last_segment_is_refused() {
     }
 }
 
-/// An incomplete write of several batches is cut, whatever part of it is on the disk, even if complete batches follow a
-/// missing part.
+/// An incomplete write of several batches is truncated, whatever part of it is on the disk, even if complete batches
+/// follow a missing part.
 #[test]
 fn a_torn_write_of_several_batches_is_cut() {
     for seed in 0..300 {
@@ -400,8 +400,8 @@ fn a_torn_write_of_several_batches_is_cut() {
     }
 }
 
-/// An incomplete write is cut wherever it begins in a block of the disk, also if the missing part ends with zeros that
-/// belong to a batch.
+/// An incomplete write is truncated wherever it begins in a block of the disk, even if the missing part ends with zeros
+/// that belong to a batch.
 #[test]
 fn a_torn_write_is_cut_wherever_it_begins() {
     let begun_anywhere = (350..512).map(|padding| (padding, 200));
@@ -427,8 +427,8 @@ fn a_torn_write_is_cut_wherever_it_begins() {
     }
 }
 
-/// Records that were refused on a full disk are not in the log after any crash. If the write cannot be undone, it is
-/// not reported as refused.
+/// Records that were rejected on a full disk are not in the log after any crash. If the write cannot be undone, it is
+/// not reported as rejected.
 #[test]
 fn refused_records_are_never_found() {
     let mut poisoned = 0;
@@ -457,7 +457,7 @@ fn refused_records_are_never_found() {
     assert_eq!(poisoned, 200);
 }
 
-/// A log that ends before its recovery point has lost acknowledged records and is refused, also if its files are
+/// A log that ends before its recovery point has lost acknowledged records and is rejected, even if its files are
 /// missing.
 #[test]
 fn a_log_that_lost_its_end_is_refused() {
@@ -488,7 +488,8 @@ fn a_log_that_lost_its_end_is_refused() {
     store.open_log(&tp(), TopicId::new(Uuid::max()), &config(), Moment::default()).unwrap();
 }
 
-/// If the disk is full at any step of a roll, the append is refused, and the log goes on when there is space again.
+/// If the disk is full at any step of a roll, the append is rejected, and the log remains usable when there is space
+/// again.
 #[test]
 fn a_full_disk_at_a_roll_refuses_and_goes_on() {
     let mut refused = 0;
@@ -513,8 +514,8 @@ fn a_full_disk_at_a_roll_refuses_and_goes_on() {
     assert!(refused >= 2, "the new segment and the write itself were refused: {refused}");
 }
 
-/// After a failed sync the log takes no more writes and reports the cause. A later sync that succeeds changes nothing.
-/// The same holds if the sync reports a full disk, as remote disks and quotas may do.
+/// After a failed sync the log accepts no more writes and reports the cause. A later sync that succeeds changes
+/// nothing. The same holds if the sync reports a full disk, as remote disks and quotas may do.
 #[test]
 fn a_failed_sync_poisons_the_log() {
     for kind in [std::io::ErrorKind::Other, std::io::ErrorKind::StorageFull, std::io::ErrorKind::QuotaExceeded] {
@@ -531,7 +532,7 @@ fn a_failed_sync_poisons_the_log() {
     }
 }
 
-/// On a full disk all batches of an append are refused. The log goes on when there is space again.
+/// On a full disk all batches of an append are rejected. The log remains usable when there is space again.
 #[test]
 fn a_full_disk_refuses_and_goes_on() {
     let disk = Faulty::new();

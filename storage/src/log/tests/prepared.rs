@@ -1,9 +1,9 @@
-//! The zeros after the batches of a segment that is synced without the journal.
+//! Tests of preallocation: the zeros written after the batches of a segment that is synced without the journal.
 
 use super::*;
 
 /// If small writes are synced one by one, the file is prepared with zeros, at most as many as it has bytes, and never
-/// beyond the segment size. After a roll, a close or a start the file ends with its last batch.
+/// beyond the segment size. After a roll, a close or a restart the file ends with its last batch.
 #[test]
 fn prepared_zeros_are_cut() {
     for (begin, end, prepared, segment_bytes, to) in [
@@ -55,7 +55,7 @@ fn prepared_zeros_are_cut() {
     assert_eq!(length(), 294);
 }
 
-/// Batches are written without prepared zeros if only the batches fit the disk.
+/// Batches are written without preallocated zeros if only the batches fit the disk.
 #[test]
 fn a_nearly_full_disk_is_not_prepared() {
     let disk = Faulty::new();

@@ -1,5 +1,5 @@
-//! The state of producers over restarts. Neither deleted records nor a temporary error of the disk make the log forget
-//! a request.
+//! Tests that producer state survives restarts: duplicates are still detected after records were deleted or the disk
+//! failed temporarily.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ fn compact(log: &mut PartitionLog) {
     compactor.round(&round, &mut |compacted| log.install(compacted)?.unwrap().finish().map(|()| true)).unwrap();
 }
 
-/// The files with the state of producers, and their lengths.
+/// The files with the producer state, and their lengths.
 fn kept(disk: &Faulty) -> BTreeMap<String, u64> {
     let directory = Path::new(ROOT).join("t-0");
     let names = disk
@@ -99,7 +99,7 @@ fn compaction_keeps_the_producers() {
     }
 }
 
-/// If the system cannot open a file for some time, the log stays closed, and the next start recognises all requests.
+/// If the system cannot open a file for some time, the log stays closed, and the next startup recognises all requests.
 #[test]
 fn a_temporary_error_keeps_the_producers() {
     let whole = Faulty::new();
@@ -143,8 +143,8 @@ fn small_segments_cost_no_more() {
     );
 }
 
-/// Requests that a start finds in headers count as arrived at the start, not at the next append. If there are more than
-/// the limit, the log reports a shorter window.
+/// Requests that recovery finds in batch headers get the startup time as their arrival time, not the time of the next
+/// append. If they exceed the limit, the log reports a shorter idempotency window.
 #[test]
 fn requests_in_headers_arrive_at_the_start() {
     let at = moment;
@@ -165,7 +165,7 @@ fn requests_in_headers_arrive_at_the_start() {
     assert_eq!((log.producers().counts(), log.producers().keys().remembered_ms()), ((0, 3), 400));
 }
 
-/// Files for the producers of a longer log are not used after the log was cut and has grown again.
+/// Files for the producers of a longer log are not used after the log was truncated and has grown again.
 #[test]
 fn producers_of_cut_records_are_forgotten() {
     let longer = Faulty::new();
@@ -185,7 +185,7 @@ fn producers_of_cut_records_are_forgotten() {
     assert_eq!((log.log_end().get(), check(&log, key(0))), (4, DuplicateCheck::New));
 }
 
-/// A producer whose last batch was compacted can continue, also if the saved state is damaged and only an earlier batch
+/// A producer whose last batch was compacted can continue, even if the saved state is damaged and only an earlier batch
 /// is left.
 #[test]
 fn the_snapshot_has_compacted_producers() {

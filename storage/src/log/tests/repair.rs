@@ -1,5 +1,5 @@
-//! Repairing a log whose disk has failed. The log keeps all synced records, and shows no record that is not on the
-//! disk.
+//! Tests of automatic repair after a disk failure. The log must keep all synced records, and expose no record that is
+//! not on disk.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn after_power_cut(disk: &Faulty) -> PartitionLog {
     open(&io).unwrap().0
 }
 
-/// A repaired log holds all synced records and takes writes again, and all its readable records are on the disk. It
+/// A repaired log holds all synced records and accepts writes again, and all its readable records are on the disk. It
 /// keeps complete batches of the records in doubt, or none. A reader that has begun continues.
 #[test]
 fn a_repaired_log_goes_on() {
@@ -45,7 +45,7 @@ fn a_repaired_log_goes_on() {
         assert_holds(&log, end.get());
         ends.insert(end.get());
         let shown = after_power_cut(&disk);
-        assert_eq!(shown.log_end(), end, "seed {seed}: what a mended log shows is on the disk");
+        assert_eq!(shown.log_end(), end, "seed {seed}: what a repaired log shows is on the disk");
         log.append(&[batch(end, 3, 50)]).unwrap();
         log.sync().unwrap();
         let ReadResult::Batches { next_offset, .. } =
@@ -59,7 +59,7 @@ fn a_repaired_log_goes_on() {
     assert_eq!(ends, [10, 12].into(), "both happen");
 }
 
-/// After a failed sync and a kill, a start does not trust the page cache. All records that it shows still exist after
+/// After a failed sync and a kill, recovery does not trust the page cache. All records that it shows still exist after
 /// the next power cut.
 #[test]
 fn a_start_does_not_trust_the_page_cache() {
@@ -77,8 +77,8 @@ fn a_start_does_not_trust_the_page_cache() {
     assert_eq!(ends, [10, 12].into(), "both happen");
 }
 
-/// If the process or the machine stops during a repair, the next start finds all synced records, and shows only records
-/// that are on the disk.
+/// If the process or the machine stops during a repair, the next startup finds all synced records, and shows only
+/// records that are on the disk.
 #[test]
 fn a_crash_at_every_step_of_a_repair_loses_nothing() {
     for seed in 1..40 {
@@ -105,7 +105,7 @@ fn a_crash_at_every_step_of_a_repair_loses_nothing() {
     }
 }
 
-/// While the disk fails, the log does not change: it can be read, and takes no writes.
+/// While the disk fails, the log does not change: it can be read, and accepts no writes.
 #[test]
 fn a_log_is_repaired_only_by_a_disk_that_works() {
     let disk = Faulty::new();

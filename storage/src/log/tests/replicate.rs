@@ -1,4 +1,5 @@
-//! Truncations and replicated appends on one log. The histories combine them with everything else.
+//! Tests of truncation and replicated appends on one log. The randomized tests in `history` combine them with all other
+//! operations.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,7 +15,7 @@ fn trimmed_log(disk: &Faulty) -> PartitionLog {
     log
 }
 
-/// Wherever a crash interrupts a truncation, the next start finds the old log or the truncated one, and both take
+/// Wherever a crash interrupts a truncation, the next startup finds the old log or the truncated one, and both take
 /// records.
 #[test]
 fn a_crash_leaves_the_old_or_the_truncated_log() {
@@ -55,7 +56,7 @@ fn a_crash_leaves_the_old_or_the_truncated_log() {
     assert!(seen[0] > 20 && seen[1] > 100, "{seen:?}");
 }
 
-/// If a truncation fails half way, the log takes no records until it is repaired. The repair finishes the truncation.
+/// If a truncation fails partway, the log accepts no records until it is repaired. The repair finishes the truncation.
 #[test]
 fn a_failed_truncation_is_finished_by_the_repair() {
     let mut refused = 0;
@@ -135,7 +136,7 @@ fn readers_continue_beside_truncations() {
     });
 }
 
-/// Replicated batches keep offsets and epochs. An empty batch fills a gap. Batches that do not fit are refused.
+/// Replicated batches keep offsets and epochs. An empty batch fills a gap. Batches that do not fit are rejected.
 #[test]
 fn replicated_batches_keep_offsets_and_epochs() {
     let offset = |n| Offset::new(n).unwrap();

@@ -1,4 +1,4 @@
-//! Retention on a log. Which segments it selects is tested beside the rules.
+//! Tests of applying retention to a log. The selection of segments is tested in `log::retention`.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn names(disk: &Faulty) -> Vec<String> {
 }
 
 /// Retention deletes old segments and their files. If all are too old, the log continues in an empty segment at the
-/// same offset, also after a restart.
+/// same offset, even after a restart.
 #[test]
 fn a_log_that_is_too_old_goes_on_empty() {
     let disk = Faulty::new();
@@ -85,7 +85,8 @@ fn the_last_file_of_an_old_trimmed_log_is_removed() {
     assert_eq!(names(&disk), ["00000000000000000004.log"]);
 }
 
-/// If the disk is full at any step, retention is refused or complete. The log goes on, and the next run succeeds.
+/// If the disk is full at any step, retention is rejected or complete. The log remains usable, and the next run
+/// succeeds.
 #[test]
 fn after_a_full_disk_the_next_run_succeeds() {
     let all = RetentionPolicy { ms: Some(0), bytes: None, hold: None };

@@ -1,4 +1,4 @@
-//! Lookups by timestamp, and rolls by size, arrival and index size.
+//! Tests of lookups by timestamp, and of segment rolls by size, age and index size.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! What readers cost a node: idle, stalled and paced ones, and one that asks for the latest record of each key.
+//! Measures the resources that live readers use on a node: idle, stalled and rate-limited readers, and a reader that
+//! requests the latest record of each key.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -125,9 +126,9 @@ pub(crate) fn state() -> anyhow::Result<()> {
     for _ in 0..1_000 {
         let records: Vec<_> =
             (0..10_000).map(|n| format!(r#"{{"key":"key-{}","text":"{n:050}"}}"#, random.below(10_000))).collect();
-        let answer = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{}]}}"#, records.join(",")))
+        let response = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{}]}}"#, records.join(",")))
             .send(server.address)?;
-        ensure!(answer.status == 200, "{}", answer.text());
+        ensure!(response.status == 200, "{}", response.text());
     }
     for reader in ["first", "second"] {
         let begun = Instant::now();

@@ -1,5 +1,5 @@
-//! One publisher and many subscribers. The same reader serves all servers: it counts a mark in the payloads and parses
-//! nothing else.
+//! Measures fan-out from one publisher to many subscribers. The same subscriber code is used for every server: it
+//! counts a marker in the payloads and parses nothing else.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -127,7 +127,7 @@ pub(crate) async fn read(stream: Arc<TcpStream>, received: Arc<Received>, is_tim
     }
 }
 
-/// Deliveries/s, seconds of the server's processor time for a million, and p50 and p99 in ms.
+/// Deliveries/s, seconds of the server's CPU time per million deliveries, and p50 and p99 in ms.
 async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Result<[f64; 4]> {
     let server = Server::start(kind)?;
     let received = Received::new();
@@ -137,8 +137,8 @@ async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Res
         readers.spawn(read(adopt(socket.into_inner())?, Arc::clone(&received), number % 10 == 0));
     }
     let mut publisher = server.open(None)?;
-    let mut answers = publisher.get_ref().try_clone()?;
-    std::thread::spawn(move || std::io::copy(&mut answers, &mut std::io::sink()));
+    let mut responses = publisher.get_ref().try_clone()?;
+    std::thread::spawn(move || std::io::copy(&mut responses, &mut std::io::sink()));
     let begun = Instant::now();
     let cpu = cpu_seconds(server.process)?;
     let mut sent = 0_u64;

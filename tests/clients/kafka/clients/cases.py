@@ -231,7 +231,7 @@ def leader(client, api):
 
 
 def login(client, api, token):
-    """With each mechanism, a user that has only the rights of a producer and a consumer writes and reads."""
+    """With each mechanism, a user that has only the permissions of a producer and a consumer writes and reads."""
     for mechanism in client.mechanisms:
         credential = {"mechanism": mechanism, "user": "app", "secret": token if mechanism == BEARER else PASSWORD}
         round_trip(client, api, api.create(f"app.{client.name}.{mechanism}"), login=credential)

@@ -97,7 +97,7 @@ async fn run(open: &mut Option<Partition>, command: &Value) -> Result<Value> {
 async fn main() {
     let mut open = None;
     for line in std::io::stdin().lines() {
-        let answer = run(&mut open, &serde_json::from_str(&line.unwrap()).unwrap()).await;
-        println!("{}", answer.unwrap_or_else(|error| json!({"error": error.to_string()})));
+        let response = run(&mut open, &serde_json::from_str(&line.unwrap()).unwrap()).await;
+        println!("{}", response.unwrap_or_else(|error| json!({"error": error.to_string()})));
     }
 }

@@ -1,5 +1,5 @@
-//! `make faults WHAT=chaos`: runs each kind of client behind a bad network against a node that is killed every few
-//! seconds. Prints a line for each, stops at the first contradiction, and keeps the node's files.
+//! `make faults WHAT=chaos`: runs each kind of client over a faulty network against a node that is killed every few
+//! seconds. Prints one line per client. If the log contradicts a response, it stops and keeps the node's files.
 //!
 //! Environment variables: `REQUESTS` for each kind of request, `RECORDS` for the producer, `KILL_EVERY` in seconds,
 //! `SEED`, `RATE` of each fault in thousandths, `PATIENCE` in seconds for each run, and `ONLY`, a part of a run's name.

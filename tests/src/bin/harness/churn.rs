@@ -1,5 +1,6 @@
-//! `make faults WHAT=churn`: members of a group come and go, at last over a bad network while the node is killed.
-//! Prints a line, and fails if a partition had two owners, a record was skipped, or a committed offset was lost.
+//! `make faults WHAT=churn`: members join and leave a consumer group, first without faults and then over a faulty
+//! network while the node is killed. Prints a summary line, and fails if a partition had two owners, a record was
+//! skipped, or a committed offset was lost.
 //!
 //! Environment variables: `MEMBERS`, `PARTITIONS`, `SECONDS` without faults and again with them, `KILL_EVERY` in
 //! seconds, `RATE` of each fault in thousandths, the longest `PAUSE` of a member in seconds, `SEED`.

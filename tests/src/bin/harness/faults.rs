@@ -26,7 +26,7 @@ use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
 use crate::settings::setting;
 
-/// The time over which the processor time of idle nodes is measured.
+/// The time over which the CPU time of idle nodes is measured.
 const IDLE: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
@@ -146,8 +146,8 @@ fn scale(topics: usize) -> anyhow::Result<()> {
     let at = nodes.at;
     let begun = Instant::now();
     for topic in 0..topics {
-        let answer = at.call(2, "PUT", &format!("/v1/topics/t{topic}"), &json!({"partitions": 10}))?;
-        ensure!(answer.status == 201, "{}", answer.text());
+        let response = at.call(2, "PUT", &format!("/v1/topics/t{topic}"), &json!({"partitions": 10}))?;
+        ensure!(response.status == 201, "{}", response.text());
     }
     println!(
         "{topics} topics of 10 partitions with 3 replicas, created one after the other: {:.1} s",
@@ -203,6 +203,6 @@ fn write_to_all(nodes: &Nodes, node: u8, topic: &str) -> anyhow::Result<()> {
     (0..10).try_for_each(|partition| {
         let target = format!("/v1/topics/{topic}/partitions/{partition}/records");
         let write = || nodes.at.call(load::leader(nodes.at, node, topic, partition)?, "POST", &target, &body).ok();
-        nodes.until(&target, || write().filter(|answer| answer.status == 200)).map(|_| ())
+        nodes.until(&target, || write().filter(|response| response.status == 200)).map(|_| ())
     })
 }

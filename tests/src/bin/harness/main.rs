@@ -1,4 +1,4 @@
-//! The programs of the harness. They are one executable, because each would link RocksDB.
+//! The entry point of the fault-injection programs. They share one executable so that RocksDB is linked only once.
 
 #![expect(clippy::print_stdout, reason = "these programs print their results")]
 

@@ -1,8 +1,8 @@
-//! Clients send requests over a bad network to a node that is killed repeatedly. Does each record exist once, at the
-//! offset of its response?
+//! Clients send requests over a faulty network to a node that is killed repeatedly. Checks that each record exists
+//! exactly once, at the offset that its response reported.
 //!
 //! ```text
-//!   client ──> proxy with every fate ──> node, killed and started again on other ports
+//!   client ──> fault-injecting proxy ──> node, killed and started again on other ports
 //!      │                                   │
 //!      └──── its responses ─────> ledger <─┴── the records, read from the node and from its files
 //! ```
@@ -131,8 +131,8 @@ fn make_topic(scene: &Scene) -> anyhow::Result<()> {
     // Small segments, so that producer states are also read from snapshots.
     let config = serde_json::json!({"retention.ms": "-1", "segment.bytes": "1048576"});
     let topic = serde_json::json!({"name": TOPIC, "partitions": PARTITIONS, "config": config});
-    let answer = Request::json("/v1/topics", topic.to_string()).send(scene.node()?.address())?;
-    anyhow::ensure!(answer.status == 201, "{}", answer.text());
+    let response = Request::json("/v1/topics", topic.to_string()).send(scene.node()?.address())?;
+    anyhow::ensure!(response.status == 201, "{}", response.text());
     Ok(())
 }
 

@@ -1,11 +1,11 @@
-//! What the clients of a group have seen, and whether it can be true. Times are since the start of the run.
+//! Records what a group's members observed, and checks it for consistency. Times are relative to the start of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ledger::Contradiction;
 
-/// A successful answer to a member.
+/// A successful response to a member.
 #[derive(Debug, Clone)]
 pub(super) struct Answer {
     /// When the client sent the request.
@@ -13,7 +13,7 @@ pub(super) struct Answer {
     pub received: Duration,
     /// The member's partitions.
     pub partitions: BTreeSet<u32>,
-    /// The partitions of the records in the answer.
+    /// The partitions of the records in the response.
     pub read: BTreeSet<u32>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Membership {
 /// What the node has said of committed offsets.
 #[derive(Debug, Clone)]
 pub(super) enum Commit {
-    /// The answer to a member that had acknowledged this position.
+    /// The response to a member that had acknowledged this position.
     Acknowledged { received: Duration, partition: u32, next_offset: u64 },
     /// The description of the group.
     Described { sent: Duration, received: Duration, offsets: BTreeMap<u32, u64> },
@@ -53,7 +53,7 @@ struct Claim {
 }
 
 impl Membership {
-    /// The times in which the client used each partition, by right. The node takes a partition from a silent member
+    /// The times in which the client legitimately used each partition. The node takes a partition from a silent member
     /// after `session_timeout` at the earliest.
     fn claims(&self, session_timeout: Duration) -> impl Iterator<Item = (u32, Duration, Duration)> + '_ {
         self.answers.iter().enumerate().flat_map(move |(index, answer)| {
@@ -163,16 +163,16 @@ impl History {
         let mut longest = Duration::ZERO;
         for membership in &self.memberships {
             let mut waited = BTreeMap::<u32, Duration>::new();
-            for answer in membership.answers.iter().take_while(|answer| answer.received < until) {
-                waited.retain(|partition, _| answer.partitions.contains(partition));
-                for partition in &answer.partitions {
+            for response in membership.answers.iter().take_while(|response| response.received < until) {
+                waited.retain(|partition, _| response.partitions.contains(partition));
+                for partition in &response.partitions {
                     let Some(waited) = waited.get_mut(partition) else {
                         waited.insert(*partition, Duration::ZERO);
                         continue;
                     };
-                    *waited += answer.received - answer.sent;
+                    *waited += response.received - response.sent;
                     longest = longest.max(*waited);
-                    if answer.read.contains(partition) {
+                    if response.read.contains(partition) {
                         *waited = Duration::ZERO;
                     }
                 }
@@ -192,15 +192,15 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// A member whose answers have these times, partitions and partitions with records.
+    /// A member whose responses have these times, partitions and partitions with records.
     fn member(answers: &[(u64, u64, &[u32], &[u32])], ended: u64) -> Membership {
-        let answer = |(sent, received, partitions, read): &(u64, u64, &[u32], &[u32])| Answer {
+        let response = |(sent, received, partitions, read): &(u64, u64, &[u32], &[u32])| Answer {
             sent: ms(*sent),
             received: ms(*received),
             partitions: partitions.iter().copied().collect(),
             read: read.iter().copied().collect(),
         };
-        Membership { member: "m".to_owned(), answers: answers.iter().map(answer).collect(), ended: ms(ended) }
+        Membership { member: "m".to_owned(), answers: answers.iter().map(response).collect(), ended: ms(ended) }
     }
 
     fn owners(memberships: Vec<Membership>) -> Result<(), Contradiction> {
@@ -254,14 +254,14 @@ mod tests {
     /// Only waiting for a partition that the member keeps counts.
     #[test]
     fn gaps_are_measured() {
-        let answers: &[(u64, u64, &[u32], &[u32])] = &[
+        let responses: &[(u64, u64, &[u32], &[u32])] = &[
             (0, 10, &[0], &[0]),
             (500, 530, &[0, 1], &[]),
             (530, 570, &[0, 1], &[0]),
             (600, 640, &[0, 1], &[1]),
             (700, 900, &[0], &[]),
         ];
-        let history = History { memberships: vec![member(answers, 1_000)], ..History::default() };
+        let history = History { memberships: vec![member(responses, 1_000)], ..History::default() };
         assert_eq!((history.longest_gap(ms(650)), history.longest_gap(ms(1_000))), (ms(80), ms(240)));
     }
 }

@@ -1,4 +1,4 @@
-//! A client that joins a group, polls, and ends in many ways. It writes down every answer.
+//! A client that joins a group, polls, and then stops in one of several ways. It records every response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) struct Shared {
     pub(super) begun: Instant,
     pub(super) phase: watch::Receiver<Phase>,
     pub(super) history: Arc<Mutex<History>>,
-    /// Answers by their status, and failed requests as `0`.
+    /// Responses by their status, and failed requests as `0`.
     pub(super) answers: Arc<Mutex<BTreeMap<u16, u64>>>,
 }
 
@@ -45,7 +45,7 @@ const MAX_WAIT_MS: u64 = 300;
 /// How long to wait before a failed request is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(20);
 
-/// An answer with its times.
+/// A response with its times.
 pub(super) struct Reply {
     pub(super) sent: Duration,
     pub(super) received: Duration,
@@ -77,14 +77,14 @@ impl Shared {
             if let Some(body) = body {
                 request = request.header("content-type", "application/json").body(body.to_string());
             }
-            let answer = async {
-                let answer = request.send().await?;
-                Ok::<_, reqwest::Error>((answer.status(), answer.bytes().await?))
+            let response = async {
+                let response = request.send().await?;
+                Ok::<_, reqwest::Error>((response.status(), response.bytes().await?))
             };
-            let answer = answer.await;
-            let status = answer.as_ref().map_or(0, |(status, _)| status.as_u16());
+            let response = response.await;
+            let status = response.as_ref().map_or(0, |(status, _)| status.as_u16());
             *self.answers.lock().entry(status).or_default() += 1;
-            match answer {
+            match response {
                 Ok((status, bytes)) if !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS => {
                     let body = serde_json::from_slice(&bytes).unwrap_or_default();
                     return Reply { sent, received: self.elapsed(), status, body, is_first };
@@ -103,7 +103,7 @@ enum End {
     Leave,
     /// The client ends while it processes records.
     Crash,
-    /// The client ends while it waits for an answer.
+    /// The client ends while it waits for a response.
     Disconnect,
 }
 
@@ -121,7 +121,7 @@ struct State {
     cursor: Value,
     /// The positions in the cursor.
     positions: Vec<(u32, u64)>,
-    /// The records of the last answer, which are not processed yet.
+    /// The records of the last response, which are not processed yet.
     records: Vec<(u32, u64)>,
     seen: Membership,
 }
@@ -208,7 +208,7 @@ impl Member {
                 let poll = json!({"cursor": cursor, "max_wait_ms": 10_000});
                 let path = format!("{}/poll", state.path);
                 let call = self.shared.call(Method::POST, &path, Some(&poll));
-                // The records of an answer that arrives in time are not processed.
+                // The records of a response that arrives in time are not processed.
                 let _ = tokio::time::timeout(Duration::from_millis(5), call).await;
             }
         }
@@ -257,7 +257,7 @@ impl State {
     fn receive(&mut self, reply: &Reply) -> anyhow::Result<()> {
         self.positions = positions(&reply.body["assignment"], "next_offset")?;
         self.records = match &reply.body["records"] {
-            // The answer to a request to join.
+            // The response to a request to join.
             Value::Null => Vec::new(),
             records => positions(records, "offset")?,
         };

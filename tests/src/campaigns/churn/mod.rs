@@ -1,17 +1,17 @@
-//! Members of a consumer group come and go while records arrive: first over a good network, then over a bad one to a
-//! node that is killed repeatedly. Did a partition ever have two owners? Was a record skipped, or a committed offset
-//! lost?
+//! Members join and leave a consumer group while records arrive, first without faults and then over a faulty network
+//! while the node is killed repeatedly. Checks that no partition ever has two owners, no record is skipped, and no
+//! committed offset is lost.
 //!
 //! ```text
 //!   producer ──> proxy ──> node, killed and started again
 //!   members  ──>   │         │
-//!      └── every answer ──> history: owners, processed records, committed offsets, waiting times
+//!      └── every response ──> history: owners, processed records, committed offsets, waiting times
 //! ```
 //!
 //! | module | subject |
 //! |---|---|
 //! | `member` | the clients, and how they end |
-//! | `history` | what they have seen, and whether it can be true |
+//! | `history` | what the clients observed, and the consistency check |
 
 mod history;
 mod member;
@@ -42,7 +42,7 @@ const GROUP: &str = "churn";
 const RECORD_EVERY: Duration = Duration::from_millis(25);
 /// The time between two looks at the group.
 const POLL_EVERY: Duration = Duration::from_millis(50);
-/// How long a client waits for an answer. Polls wait for 300 ms at most.
+/// How long a client waits for a response. Polls wait for 300 ms at most.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The size of a run.
@@ -73,7 +73,7 @@ pub struct ChurnAccount {
     /// How many memberships have begun.
     pub memberships: usize,
     pub records: u64,
-    /// Answers to members by status; 0 are failed requests.
+    /// Responses to members by status; 0 are failed requests.
     pub answers: BTreeMap<u16, u64>,
     /// The longest time that a member waited for records of a partition that it kept, without faults and kills.
     pub longest_gap: Duration,
@@ -101,12 +101,12 @@ impl fmt::Display for ChurnAccount {
 /// Runs a group on a new node, and checks what its members have seen.
 ///
 /// # Errors
-/// The run has no result: the node does not start, or an answer is malformed.
+/// The run has no result: the node does not start, or a response is malformed.
 pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
     let mut scene = Scene::start(config.seed).await?;
     let topic = json!({"name": TOPIC, "partitions": config.partitions});
-    let answer = Request::json("/v1/topics", topic.to_string()).send(scene.node()?.address())?;
-    ensure!(answer.status == 201, "{}", answer.text());
+    let response = Request::json("/v1/topics", topic.to_string()).send(scene.node()?.address())?;
+    ensure!(response.status == 201, "{}", response.text());
 
     let (phase, phases) = watch::channel(Phase::Churn);
     let shared = Shared {
@@ -209,7 +209,7 @@ async fn observe(shared: Shared) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until all members have equal shares, and have read everything.
+/// Waits until all members have balanced assignments, and have read everything.
 async fn settle(shared: &Shared, config: ChurnConfig) -> anyhow::Result<()> {
     loop {
         let group = shared.call(Method::GET, &format!("/v1/groups/{GROUP}"), None).await.body;

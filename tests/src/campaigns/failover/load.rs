@@ -1,4 +1,5 @@
-//! Clients that change the metadata, write records and watch the quorum, and the check of what they were told.
+//! The clients of the failover campaign, which change metadata, write records and watch the quorum, and the check of
+//! the responses that they received.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +57,9 @@ impl Load {
         let at = nodes.at;
         let create = json!({"partitions": PARTITIONS});
         nodes.until("the topic exists", || {
-            at.call(ids[0], "PUT", &format!("/v1/topics/{TOPIC}"), &create).ok().filter(|answer| answer.status < 300)
+            at.call(ids[0], "PUT", &format!("/v1/topics/{TOPIC}"), &create)
+                .ok()
+                .filter(|response| response.status < 300)
         })?;
         let mut load = Self { told: Arc::default(), stopped: Arc::default(), threads: Vec::new() };
         load.repeat(at, ids.to_vec(), bind);
@@ -147,11 +150,11 @@ pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Res
 }
 
 fn bind(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
-    let answer = at
+    let response = at
         .call_within(TIMEOUT, node, "PUT", "/v1/producers/load", &Value::Null)
         .ok()
-        .filter(|answer| answer.status == 200)?;
-    told.lock().epochs.push(answer.json()["epoch"].as_u64()?);
+        .filter(|response| response.status == 200)?;
+    told.lock().epochs.push(response.json()["epoch"].as_u64()?);
     Some(())
 }
 
@@ -159,11 +162,11 @@ fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()>
     let partition = number / 2 % PARTITIONS;
     let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records");
     let body = json!({"records": [{"value": number}]});
-    let answer = at
+    let response = at
         .call_within(TIMEOUT, leader(at, node, TOPIC, partition)?, "POST", &target, &body)
         .ok()
-        .filter(|answer| answer.status == 200)?;
-    let place = (partition, answer.json()["results"][0]["offset"].as_u64()?);
+        .filter(|response| response.status == 200)?;
+    let place = (partition, response.json()["results"][0]["offset"].as_u64()?);
     let mut told = told.lock();
     if let Some(other) = told.records.insert(place, number) {
         told.contradictions.push(format!("the records {other} and {number} were both acknowledged at {place:?}"));

@@ -1,4 +1,4 @@
-//! Three nodes with default settings, of which one fails again and again while clients write.
+//! Measures failovers: one of three nodes with default settings fails repeatedly while clients write.
 
 pub mod load;
 

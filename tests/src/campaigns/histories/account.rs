@@ -1,4 +1,4 @@
-//! The tables of a run: pauses, operations and anomalies.
+//! Builds a run's report: tables of pauses, operations and anomalies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,7 +29,7 @@ pub struct Account {
     pub(super) history: History,
     /// How often each reader has joined, or has got records on a new connection.
     pub(super) starts: BTreeMap<&'static str, u64>,
-    /// The number of answers whose age was checked.
+    /// The number of responses whose age was checked.
     pub(super) checked_answers: u64,
     /// The counts of the producer and its proxies.
     pub(super) network: String,

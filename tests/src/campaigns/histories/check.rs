@@ -1,4 +1,4 @@
-//! What clients were told, held against the logs at the end. No I/O.
+//! Finds anomalies by comparing the responses that clients received with the final logs. Performs no I/O.
 //!
 //! The first seven kinds of anomalies have the names of Jepsen's workload for Kafka. Its other kinds need transactions.
 
@@ -57,7 +57,7 @@ pub(super) struct History {
     pub(super) writes: BTreeMap<u64, Write>,
     /// By reader and partition.
     pub(super) reads: BTreeMap<(&'static str, usize), Reads>,
-    /// Answers that a client must never get.
+    /// Responses that a client must never get.
     pub(super) wrong_answers: Vec<String>,
     pub(super) stale_answers: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Plain HTTP clients that know no leaders: each request goes to a random node.
+//! Plain HTTP clients that do not track partition leaders: each request goes to a random node.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -125,11 +125,11 @@ impl Clients {
             .set_read_timeout(Some(TIMEOUT))
             .and_then(|()| stream.write_all(&self.at.signed(request.clone()).bytes(address)))
             .map_err(|_| true)?;
-        let answer = read_answer(&mut stream, false).map_err(|_| true)?;
-        if (300..503).contains(&answer.status) && !allowed.contains(&answer.status) {
-            self.history().wrong_answers.push(format!("node {node}: {} {}", answer.status, answer.text()));
+        let response = read_answer(&mut stream, false).map_err(|_| true)?;
+        if (300..503).contains(&response.status) && !allowed.contains(&response.status) {
+            self.history().wrong_answers.push(format!("node {node}: {} {}", response.status, response.text()));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// A value that is about to be sent.
@@ -166,7 +166,7 @@ impl Clients {
         }
     }
 
-    /// Sends each request once, and believes its answer.
+    /// Sends each request once, and believes its response.
     fn write_once(&self, random: &mut Random, partition: usize) {
         while self.is_writing.load(Ordering::Relaxed) {
             let (value, request) = self.new_write("once", partition);
@@ -204,7 +204,7 @@ impl Clients {
                 "/v1/topics/{TOPIC}/partitions/{partition}/records?offset={next}&max_wait_ms=200"
             ));
             if let Some(page) =
-                self.send(self.any_node(random), &request, &[]).ok().filter(|answer| answer.status == 200)
+                self.send(self.any_node(random), &request, &[]).ok().filter(|response| response.status == 200)
             {
                 self.take("fetch", &page.json());
                 next = page.json()["next_offset"].as_u64().unwrap_or(next);
@@ -322,6 +322,6 @@ impl Clients {
     }
 }
 
-fn offset_of(answer: &Answer) -> Option<u64> {
-    (answer.status == 200).then(|| answer.json()["results"][0]["offset"].as_u64())?
+fn offset_of(response: &Answer) -> Option<u64> {
+    (response.status == 200).then(|| response.json()["results"][0]["offset"].as_u64())?
 }

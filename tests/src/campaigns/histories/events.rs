@@ -1,4 +1,4 @@
-//! The faults: how each begins, how long it lasts, and how it ends.
+//! The faults that a run injects: how each one starts, how long it lasts, and how it is healed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -372,7 +372,7 @@ impl<C: Load> Scene<C> {
         format!("doomed-{}", self.events_done)
     }
 
-    /// The latest value of each key in a node's replica. That of a tombstone is `null`.
+    /// The latest value of each key in a node's replica. A tombstone's value is `null`.
     fn table(&self, node: u8) -> Option<BTreeMap<String, Value>> {
         let mut table = BTreeMap::new();
         let mut from = "at=earliest".to_owned();
@@ -446,8 +446,8 @@ impl<C: Load> Scene<C> {
     }
 
     pub(super) fn must(&self, node: u8, method: &str, target: &str, body: &Value) -> anyhow::Result<Value> {
-        let call = || self.nodes.at.call(node, method, target, body).ok().filter(|answer| answer.status < 300);
-        self.nodes.until(target, call).map(|answer| answer.json())
+        let call = || self.nodes.at.call(node, method, target, body).ok().filter(|response| response.status < 300);
+        self.nodes.until(target, call).map(|response| response.json())
     }
 
     /// Waits until each partition has acknowledged some requests that were sent from now on.

@@ -1,12 +1,12 @@
-//! Writers and readers on all nodes of a cluster that suffers one fault after the other, and the check of what they
-//! were told.
+//! Runs writers and readers against all nodes of a cluster while injecting one fault after another, and then checks the
+//! responses that they received.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `plan`, `events` | the settings of a run; the faults |
 //! | `clients` | plain writers and readers |
 //! | `producer` | the client's producer behind bad networks |
-//! | `probe` | the age of answers |
+//! | `probe` | detection of stale reads |
 //! | `check` | the anomalies |
 //! | `account` | the tables |
 //! | [`transactions`] | the same faults with transactions, and their anomalies |

@@ -1,4 +1,4 @@
-//! Changes what nodes could answer from the past, and asks each node all the time.
+//! Detects stale reads: keeps changing state that a node could serve out of date, and continuously queries every node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use super::events::{TABLE, time_of_day};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
-pub(super) const USER: &str = "/v1/security/users/witness";
-const OFFSETS: &str = "/v1/groups/witness/offsets";
-/// The default of `broker.session.timeout.ms`. No answer may be older.
+pub(super) const USER: &str = "/v1/security/users/stale-read-probe";
+const OFFSETS: &str = "/v1/groups/stale-read-probe/offsets";
+/// The default of `broker.session.timeout.ms`. No response may be older.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ struct Facts {
     revoked: BTreeMap<Instant, &'static str>,
 }
 
-/// The latest of the facts that an answer must include if it was asked for at `asked`.
+/// The latest of the facts that a response must include if it was asked for at `asked`.
 fn due<T: Copy>(facts: &BTreeMap<Instant, T>, asked: Instant) -> Option<T> {
     facts.range(..asked.checked_sub(SESSION_TIMEOUT)?).next_back().map(|(_, fact)| *fact)
 }
@@ -39,7 +39,7 @@ fn due<T: Copy>(facts: &BTreeMap<Instant, T>, asked: Instant) -> Option<T> {
 pub(super) struct StaleReadProbe {
     clients: Arc<Clients>,
     facts: Mutex<Facts>,
-    /// The number of answers that were held against a fact.
+    /// The number of responses that were held against a fact.
     pub(super) checked: AtomicU64,
 }
 
@@ -83,7 +83,7 @@ impl StaleReadProbe {
             json!({"offsets": [{"topic": TABLE, "partition": 0, "next_offset": end, "expected_next_offset": before}]});
         call(at, node, "PUT", OFFSETS, &commit)?;
 
-        // The condition has held, so `before` was stored. Unlike an answer, it may not be out of date at all.
+        // The condition has held, so `before` was stored. Unlike a response, it may not be out of date at all.
         let acknowledged = self.facts.lock().commits.values().next_back().copied();
         self.judge(
             node,
@@ -141,7 +141,7 @@ impl StaleReadProbe {
         }
     }
 
-    /// Takes the result of a check, if there was an answer and a fact. The result is what was out of date.
+    /// Takes the result of a check, if there was a response and a fact. The result is what was out of date.
     #[expect(clippy::option_option, reason = "no check, a passed one, or a failed one")]
     fn judge(&self, node: u8, result: Option<Option<String>>) {
         let Some(stale) = result else { return };
@@ -152,6 +152,6 @@ impl StaleReadProbe {
 
 /// The body of a successful response.
 fn call(at: Addresses, node: u8, method: &str, target: &str, body: &Value) -> Option<Value> {
-    let answer = at.call_within(TIMEOUT, node, method, target, body).ok().filter(|answer| answer.status < 300)?;
-    Some(serde_json::from_slice(&answer.body).unwrap_or_default())
+    let response = at.call_within(TIMEOUT, node, method, target, body).ok().filter(|response| response.status < 300)?;
+    Some(serde_json::from_slice(&response.body).unwrap_or_default())
 }

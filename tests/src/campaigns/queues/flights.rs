@@ -104,7 +104,7 @@ pub fn run(plan: Plan, flights: &[Flight]) -> anyhow::Result<String> {
 }
 
 impl Run<'_> {
-    /// Kills workers until the queue has these figures. Returns the offsets in the order of the work.
+    /// Kills workers until the queue has these statistics. Returns the offsets in the order of the work.
     fn work(&mut self, file: &Path, mode: &str, acknowledged: usize, dead: usize) -> anyhow::Result<Vec<usize>> {
         let python = oracle::program("python")?;
         let script = oracle::root().join("tests/clients/flight_worker.py");

@@ -1,4 +1,4 @@
-//! Queues under the loads and outages that stop other systems.
+//! Tests queues under heavy load and long outages.
 //!
 //! | module | subject |
 //! |---|---|
@@ -20,9 +20,9 @@ const BATCH: usize = 1_000;
 
 /// Sends a request that has to succeed at once.
 fn must(nodes: &Nodes, method: &str, target: &str, body: &Value) -> anyhow::Result<Value> {
-    let answer = nodes.at.call(1, method, target, body)?;
-    ensure!(answer.status < 300, "{method} {target}: {}", answer.text());
-    Ok(answer.json())
+    let response = nodes.at.call(1, method, target, body)?;
+    ensure!(response.status < 300, "{method} {target}: {}", response.text());
+    Ok(response.json())
 }
 
 /// Creates a topic with one partition and these records.
@@ -37,12 +37,12 @@ fn fill(nodes: &Nodes, topic: &str, mut records: impl Iterator<Item = Value>) ->
     }
 }
 
-/// The figures of a queue; `null` if the node has none now.
+/// A queue's statistics; `null` if the node has none now.
 fn status(nodes: &Nodes, node: u8, queue: &str) -> Value {
     nodes.at.probe(node, &format!("/v1/queues/{queue}")).map(|mut queue| queue["status"].take()).unwrap_or_default()
 }
 
-/// Waits until the figures of a queue are as meant, for as long as they change.
+/// Waits until a queue's statistics are as expected, for as long as they keep changing.
 fn until(nodes: &Nodes, queue: &str, is_meant: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
     let mut last = Value::Null;
     loop {

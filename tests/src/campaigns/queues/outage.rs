@@ -1,4 +1,4 @@
-//! Endpoints that are down in four ways, for queues that give a record two deliveries and no backoff.
+//! Tests push queues against four kinds of endpoint outage. The queues allow two deliveries per record and no backoff.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Many open records on three nodes.
+//! Tests queues with a very large backlog of blocked or delayed records, on three nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -40,11 +40,11 @@ fn work(at: Addresses, node: u8, queue: &str, stop: &AtomicBool) -> Vec<Got> {
     while !stop.load(Ordering::Relaxed) {
         let body = json!({"max_records": 2_000, "max_wait_ms": 500, "ack": receipts});
         let request = Request::json(&format!("/v1/queues/{queue}/receive"), body.to_string());
-        let answer = request.header("idempotency-key", key.to_string()).send(at.client(node));
-        let Some(answer) = answer.ok().filter(|answer| answer.status == 200) else { continue };
+        let response = request.header("idempotency-key", key.to_string()).send(at.client(node));
+        let Some(response) = response.ok().filter(|response| response.status == 200) else { continue };
 
         let at_ms = now_ms();
-        let records = answer.json()["records"].as_array_mut().map(std::mem::take).unwrap_or_default();
+        let records = response.json()["records"].as_array_mut().map(std::mem::take).unwrap_or_default();
         all.extend(records.iter().map(|record| Got { value: record["value"].as_u64().unwrap_or(0), at_ms }));
         receipts = Vec::from_iter(records.into_iter().map(|mut record| record["receipt"].take()));
         key = Uuid::new_v4();

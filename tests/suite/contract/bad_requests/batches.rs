@@ -163,6 +163,6 @@ fn the_unchanged_batch_is_accepted() {
     let data = tempfile::tempdir().unwrap();
     let node = tidegate_tests::process::Process::start(data.path()).unwrap();
     super::prepare(node.address());
-    let answer = post(resealed(good())).send(node.address()).unwrap();
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = post(resealed(good())).send(node.address()).unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
 }

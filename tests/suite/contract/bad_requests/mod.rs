@@ -1,4 +1,4 @@
-//! Invalid requests: each gets the status and code of the contract and writes nothing.
+//! Each invalid request gets the documented status and error code, and writes nothing.
 
 mod batches;
 mod cluster;
@@ -33,8 +33,8 @@ const BATCHES: &str = "/v1/topics/t/partitions/0/batches";
 const PARTITIONS: [(&str, u32); 3] = [("t", 0), ("t", 1), ("compacted", 0)];
 
 fn post_ok(address: SocketAddr, target: &str, body: &str) {
-    let answer = Request::json(target, body).send(address).unwrap();
-    assert!(answer.status < 300, "{target}: {}", answer.text());
+    let response = Request::json(target, body).send(address).unwrap();
+    assert!(response.status < 300, "{target}: {}", response.text());
 }
 
 /// Creates two topics with one record each, and a group with a member.
@@ -60,28 +60,29 @@ fn content(address: SocketAddr) -> BTreeMap<String, String> {
     let targets = fetches.into_iter().chain(others.map(str::to_owned));
     targets
         .map(|target| {
-            let answer = http::get(address, &target).unwrap();
-            assert_eq!(answer.status, 200, "{target}: {}", answer.text());
-            (target, answer.text())
+            let response = http::get(address, &target).unwrap();
+            assert_eq!(response.status, 200, "{target}: {}", response.text());
+            (target, response.text())
         })
         .collect()
 }
 
 /// Describes how the response to a row differs from the expected one; `None` if it does not.
 fn complaint(address: SocketAddr, row: &Row) -> Option<String> {
-    let answer = match row.request.send(address) {
-        Ok(answer) => answer,
+    let response = match row.request.send(address) {
+        Ok(response) => response,
         Err(error) => return Some(format!("{}: no answer: {error}", row.name)),
     };
-    let problem = answer.json();
-    let is_bare = row.code == "-" && answer.code().is_empty();
+    let problem = response.json();
+    let is_bare = row.code == "-" && response.code().is_empty();
     let is_whole = problem["status"] == row.status
-        && problem["request_id"] == answer.header("request-id").unwrap_or_default()
+        && problem["request_id"] == response.header("request-id").unwrap_or_default()
         && ["type", "title", "detail", "side_effects"].iter().all(|field| problem[field].is_string())
         && problem["retryable"].is_boolean();
-    let as_told = answer.status == row.status && (is_bare || (answer.code() == row.code && is_whole));
-    (!as_told)
-        .then(|| format!("{}: wanted {} {}, got {} {}", row.name, row.status, row.code, answer.status, answer.text()))
+    let as_told = response.status == row.status && (is_bare || (response.code() == row.code && is_whole));
+    (!as_told).then(|| {
+        format!("{}: wanted {} {}, got {} {}", row.name, row.status, row.code, response.status, response.text())
+    })
 }
 
 /// Each invalid request gets its status and code, and changes nothing that can be read.
@@ -122,17 +123,17 @@ fn problems_suggest_names() {
         (Request::json("/v1/topics", r#"{"name":"x","config":{"retention.mss":"1"}}"#), "retention.ms"),
     ];
     for (request, meant) in asked {
-        let answer = request.send(node.address()).unwrap();
-        assert_eq!(answer.json()["did_you_mean"], meant, "{}", answer.text());
+        let response = request.send(node.address()).unwrap();
+        assert_eq!(response.json()["did_you_mean"], meant, "{}", response.text());
     }
     let lenient =
         Request::json(RECORDS, r#"{"records":[{"value":1,"valeu":1}],"x":1}"#).header("prefer", "handling=lenient");
-    let answer = lenient.send(node.address()).unwrap();
+    let response = lenient.send(node.address()).unwrap();
     assert_eq!(
-        (answer.status, answer.json()["ignored_fields"].as_array().map(Vec::len)),
+        (response.status, response.json()["ignored_fields"].as_array().map(Vec::len)),
         (200, Some(2)),
         "{}",
-        answer.text()
+        response.text()
     );
 }
 

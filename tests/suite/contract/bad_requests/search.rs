@@ -1,4 +1,4 @@
-//! Invalid searches, exports and requests for numbers.
+//! Invalid search, export and statistics requests.
 
 use tidegate_tests::http::Request;
 

@@ -93,7 +93,7 @@ fn a_mirror_keeps_the_configs_that_kafka_lacks() {
     assert_eq!(Vec::from_iter(synced.map(|event| &event["body"]["config"])), [&json!({"retention.ms": "5"})]);
 }
 
-/// Brokers have the configs of the cluster. Groups have their own. Both need rights on the cluster.
+/// Brokers have the configs of the cluster. Groups have their own. Both need permissions on the cluster.
 #[test]
 fn brokers_and_groups_have_configs() {
     let (node, mut client) = start();

@@ -1,4 +1,4 @@
-//! The requests of administration. Error codes are Kafka's numbers.
+//! Kafka's admin requests. The numbers in these tests are Kafka error codes.
 
 mod accounts;
 mod configs;

@@ -91,7 +91,7 @@ fn any_node_moves_partitions_and_elects_leaders() {
     assert_eq!(elect(client, 2), [84, 3]);
 }
 
-/// Each version answers on a single node, and each request needs a right on the cluster.
+/// Each version works on a single node, and each request needs a permission on the cluster.
 #[test]
 fn one_node_describes_its_directory_and_its_quorum() {
     let (node, mut admin) = start();

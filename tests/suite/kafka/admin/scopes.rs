@@ -1,4 +1,4 @@
-//! What a token with a scope may do in each request, and what ends when a token is revoked.
+//! Which Kafka requests a scoped token may make, and what stops working when a token is revoked.
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -186,7 +186,7 @@ fn mint(node: &Guarded, prefix: &str, cluster: bool) -> Caller {
     node.admin.mint(&json!({"scope": scope})).unwrap()
 }
 
-/// Whether a right on a topic, a group, the cluster or a transactional id was missing.
+/// Whether a permission on a topic, a group, the cluster or a transactional id was missing.
 fn is_refusal(response: &str) -> bool {
     [29, 30, 31, 53].iter().any(|code| response.contains(&format!("error_code: {code},")))
 }

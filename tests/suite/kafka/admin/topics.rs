@@ -87,7 +87,7 @@ fn each_topic_has_its_own_result() {
     assert_eq!(create(&mut client, topic("large").with_num_partitions(10_001)), 44);
 }
 
-/// A name with `__` is a name like any other. A user without rights learns no name from an id.
+/// A name with `__` is a name like any other. A user without permissions learns no name from an id.
 #[test]
 fn topics_need_permissions() {
     let (node, mut admin) = start();

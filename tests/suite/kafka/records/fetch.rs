@@ -1,4 +1,4 @@
-//! `Fetch`.
+//! Kafka's `Fetch` request.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
@@ -96,7 +96,7 @@ fn a_session_sends_only_news_and_its_partitions_take_turns() {
     assert_eq!(next(2, fetching(&[(1, 2)])), [(0, Ok(vec![1]))]);
     assert_eq!(next(3, fetching(&[])), [(0, Ok(vec![1]))], "only the client moves a position");
 
-    // After so many removed partitions, the node builds the session anew.
+    // After this many partitions are removed, the node rebuilds the session.
     let missing = Vec::from_iter((3..2_000).map(|partition| (partition, 0)));
     assert_eq!(next(4, fetching(&missing)).len(), missing.len() + 1);
     let forgotten = ForgottenTopic::default().with_topic(name()).with_partitions((3..2_000).chain([0]).collect());
@@ -111,7 +111,7 @@ fn a_session_sends_only_news_and_its_partitions_take_turns() {
     assert_eq!([(12, 7), (13, 8), (12, -1), (12, 8)].map(code), [71, 106, 0, 70]);
 }
 
-/// Checks the answers at each offset of a log with these records.
+/// Checks the responses at each offset of a log with these records.
 fn assert_readers_go_on(client: &mut Client, records: &[i64], end: i64) {
     for (offset, max_bytes) in (0..end).flat_map(|offset| [(offset, 1), (offset, 1 << 20)]) {
         let response = client.call(12, &fetching(&[(0, offset)]).with_max_bytes(max_bytes)).unwrap();

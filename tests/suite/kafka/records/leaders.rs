@@ -1,4 +1,4 @@
-//! Changes of the leader.
+//! Kafka requests while a partition's leader changes.
 
 use tidegate_tests::nodes::Nodes;
 

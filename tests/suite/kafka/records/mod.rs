@@ -107,8 +107,8 @@ fn fetched(response: &FetchResponse) -> Vec<(i32, Outcome<Vec<i64>>)> {
 }
 
 /// The offsets of the records of each batch.
-fn batches(answer: &PartitionData) -> Vec<Vec<i64>> {
-    let batches = StoredBatches::new(answer.records.clone().unwrap()).map(Result::unwrap);
+fn batches(response: &PartitionData) -> Vec<Vec<i64>> {
+    let batches = StoredBatches::new(response.records.clone().unwrap()).map(Result::unwrap);
     let records = batches.map(|batch| batch.verify().and(batch.records()).unwrap());
     records.map(|records| records.iter().map(|record| record.unwrap().offset.to_i64()).collect()).collect()
 }
@@ -127,8 +127,8 @@ fn listing(timestamp: i64) -> ListOffsetsRequest {
 
 /// The offset, and its epoch.
 fn list(client: &mut Client, version: i16, request: &ListOffsetsRequest) -> Outcome<(i64, i32)> {
-    let answer = client.call(version, request).unwrap().topics.remove(0).partitions.remove(0);
-    outcome(answer.error_code, (answer.offset, answer.leader_epoch))
+    let response = client.call(version, request).unwrap().topics.remove(0).partitions.remove(0);
+    outcome(response.error_code, (response.offset, response.leader_epoch))
 }
 
 fn epoch_end(client: &mut Client, version: i16, epoch: i32) -> Outcome<(i64, i32)> {

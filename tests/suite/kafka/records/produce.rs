@@ -1,4 +1,4 @@
-//! `Produce`.
+//! Kafka's `Produce` request.
 
 use tidegate_tests::http::Request;
 use tidegate_types::Codec;

@@ -13,16 +13,16 @@ use tidegate_tests::process::Process;
 use tidegate_types::metric::{DEFINITIONS, MetricKind, definition};
 
 fn scrape(address: SocketAddr) -> Page {
-    let answer = http::get(address, "/metrics").unwrap();
-    assert_eq!(answer.status, 200);
-    Page::read(&answer.text()).unwrap_or_else(|complaint| panic!("{complaint}"))
+    let response = http::get(address, "/metrics").unwrap();
+    assert_eq!(response.status, 200);
+    Page::read(&response.text()).unwrap_or_else(|complaint| panic!("{complaint}"))
 }
 
 fn send(address: SocketAddr, method: &str, target: &str, body: &str) -> http::Answer {
-    let answer =
+    let response =
         Request::new(method, target).header("content-type", "application/json").body(body).send(address).unwrap();
-    assert!(answer.status < 300, "{method} {target}: {} {}", answer.status, answer.text());
-    answer
+    assert!(response.status < 300, "{method} {target}: {} {}", response.status, response.text());
+    response
 }
 
 /// All differences between the page and the table.

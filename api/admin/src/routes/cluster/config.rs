@@ -1,4 +1,4 @@
-//! The cluster's configs: defaults for topics without values of their own.
+//! Routes that read and change the cluster's configs, which are the defaults for topics that do not override them.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +34,8 @@ async fn get_cluster_config(state: ApiState, _: Query<NoParameters>) -> Result<J
 
 /// Change the cluster's configs
 ///
-/// The change applies at once to every topic that has no value of its own. `log.retention.hours`,
-/// `log.retention.minutes` and `log.roll.hours` are accepted too, and are stored as milliseconds.
+/// The change applies immediately to every topic that does not override the config. `log.retention.hours`,
+/// `log.retention.minutes` and `log.roll.hours` are also accepted, and are stored as milliseconds.
 #[utoipa::path(
     patch, path = "/v1/cluster/config", operation_id = "alterClusterConfig", tag = "cluster", params(AlterQuery),
     request_body(content = AlterClusterConfig, content_type = "application/json"),

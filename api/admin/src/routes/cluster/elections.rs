@@ -1,4 +1,4 @@
-//! Elections of the leaders of partitions, on request.
+//! The route with which an operator triggers partition leader elections.
 
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,11 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(elect_leaders))
 }
 
-/// Elect leaders of partitions
+/// Elect partition leaders
 ///
-/// `preferred` makes the first replica the leader if it is in sync. `unclean` gives a partition without a leader one
-/// that may lack acknowledged records; those records are then lost. The result has each partition that the request
-/// names or, if it names none, each partition that needed an election.
+/// A `preferred` election makes the first replica the leader if it is in sync. An `unclean` election gives a leaderless
+/// partition a leader that may lack acknowledged records; those records are then lost. The response lists each
+/// partition in the request or, if the request lists none, each partition that needed an election.
 #[utoipa::path(
     post, path = "/v1/leader-elections", operation_id = "electLeaders", tag = "cluster",
     request_body(content = ElectLeaders, content_type = "application/json"),
@@ -46,18 +46,18 @@ async fn elect_leaders(
         .into_response())
 }
 
-/// A request for elections.
+/// A request to elect partition leaders.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"kind": "preferred", "partitions": [{"topic": "flights", "partition": 0}]}))]
 pub(crate) struct ElectLeaders {
     /// The kind of election.
     kind: ElectionKind,
-    /// Up to 10,000 partitions. By default all.
+    /// The partitions to elect leaders for, at most 10,000. The default is all partitions.
     #[schema(nullable = false)]
     partitions: Option<Vec<ElectionPartition>>,
 }
 
-/// The kind of an election.
+/// The type of a leader election.
 #[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(example = "preferred")]
@@ -66,7 +66,7 @@ pub(crate) enum ElectionKind {
     Unclean,
 }
 
-/// A partition of an election.
+/// A partition for which to elect a leader.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "flights", "partition": 0}))]
 pub(crate) struct ElectionPartition {
@@ -92,7 +92,8 @@ pub(crate) struct ElectionResult {
     topic: String,
     /// The partition, counted from 0.
     partition: u32,
-    /// `elected`; `not-needed` if the partition had such a leader; `not-available` if no such replica can lead now.
+    /// `elected`; `not-needed` if the partition already had a suitable leader; `not-available` if no suitable replica
+    /// can become the leader now.
     #[schema(value_type = String)]
     result: &'static str,
     /// The leader after the election, if there is one.

@@ -1,4 +1,4 @@
-//! Adding, removing, replacing and draining nodes.
+//! Routes that add, remove, replace and drain nodes.
 
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
@@ -24,13 +24,14 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Add a node
 ///
-/// Adds the node that waits at a peer address. It receives the metadata, and is listed when it has registered. The
-/// controller makes it a voter if the quorum needs one. The request can be repeated.
+/// Adds the node that is waiting to join at the given peer address. The node receives the metadata, and appears in the
+/// node list once it has registered. The controller makes it a voter if the quorum needs one. The request is safe to
+/// retry.
 #[utoipa::path(
     post, path = "/v1/nodes", operation_id = "addNode", tag = "cluster",
     request_body(content = AddNode, content_type = "application/json"),
     responses(
-        (status = 202, description = "The node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
+        (status = 202, description = "The node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to the request URL"))),
     )
 )]
 async fn add_node(state: ApiState, _: Query<NoParameters>, body: Json<AddNode>) -> Result<Response, ApiError> {
@@ -41,8 +42,8 @@ async fn add_node(state: ApiState, _: Query<NoParameters>, body: Json<AddNode>) 
 
 /// Remove a node
 ///
-/// The node must have no replicas. If it votes, another node with the role `controller` must be able to take its place.
-/// A removed node that is running stops.
+/// The node must have no replicas. If it is a voter, another node with the `controller` role must be able to take its
+/// place. If the removed node is running, it shuts down.
 #[utoipa::path(
     delete, path = "/v1/nodes/{node_id}", operation_id = "removeNode", tag = "cluster", params(NodePath),
     responses((status = 204, description = "The node was removed"))
@@ -54,13 +55,14 @@ async fn remove_node(state: ApiState, path: NodePath, _: Query<NoParameters>) ->
 
 /// Replace a node whose data directory is lost
 ///
-/// The node must run with its id and an empty data directory. The cluster forgets the old one; the new one receives the
-/// metadata and the records of its replicas, and votes again when it has the metadata. The request can be repeated.
+/// The replacement must be running with the same node id and an empty data directory. The cluster forgets the old node.
+/// The replacement receives the metadata and the records of its replicas, and votes again once it has the metadata. The
+/// request is safe to retry.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/replace", operation_id = "replaceNode", tag = "cluster", params(NodePath),
     request_body(content = ReplaceNode, content_type = "application/json"),
     responses(
-        (status = 202, description = "The new node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
+        (status = 202, description = "The new node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to the request URL"))),
     )
 )]
 async fn replace_node(
@@ -79,27 +81,27 @@ async fn replace_node(
 
 /// Drain a node
 ///
-/// Other in-sync replicas take over the partitions that the node leads. It keeps its replicas, and leads only
-/// partitions that no other node can lead. Its `state` is `drained` when it leads none. The node stays drained when it
-/// restarts.
+/// Moves the leadership of the node's partitions to other in-sync replicas. The node keeps its replicas, and leads only
+/// partitions that no other node can lead. Its `state` becomes `drained` when it leads no partition. The node stays
+/// drained across restarts.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/drain", operation_id = "drainNode", tag = "cluster", params(NodePath),
     responses(
-        (status = 202, description = "The node is being drained", body = NodeDetail, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
+        (status = 202, description = "The node is being drained", body = NodeDetail, headers(("Location" = String, description = "The node's URL, relative to the request URL"))),
     )
 )]
 async fn drain_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     set_drained(&state, path.node_id, true).await
 }
 
-/// End the draining of a node
+/// Stop draining a node
 ///
-/// The node can be elected again. It gets its partitions back after 15 seconds, unless
+/// The node can be elected leader again. It regains the leadership of its partitions after 15 seconds, unless
 /// `auto.leader.rebalance.enable` is false.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/undrain", operation_id = "undrainNode", tag = "cluster", params(NodePath),
     responses(
-        (status = 202, description = "The node is not drained", body = NodeDetail, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
+        (status = 202, description = "The node is not drained", body = NodeDetail, headers(("Location" = String, description = "The node's URL, relative to the request URL"))),
     )
 )]
 async fn undrain_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
@@ -116,6 +118,8 @@ fn accepted(folder: &str, node_id: NodeId, body: impl IntoResponse) -> Response 
     (StatusCode::ACCEPTED, [(LOCATION, format!("{folder}{node_id}"))], body).into_response()
 }
 
+/// Validates the address at which other nodes reach a node.
+///
 /// # Errors
 /// 422 if the address is not `host:port`.
 fn checked(address: String) -> Result<String, ApiError> {
@@ -125,7 +129,7 @@ fn checked(address: String) -> Result<String, ApiError> {
     };
     match address.rsplit_once(':') {
         Some((host, port)) if is_host(host) && port.parse::<u16>().is_ok() => Ok(address),
-        _ => Err(ApiError::invalid("/peer_address", "invalid-address", "a peer address is host:port")),
+        _ => Err(ApiError::invalid("/peer_address", "invalid-address", "a peer address must be host:port")),
     }
 }
 
@@ -137,16 +141,16 @@ pub(crate) struct AddNode {
     peer_address: String,
 }
 
-/// The node that replaces a lost one.
+/// A request to replace a node whose data directory is lost.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"peer_address": "127.0.0.1:8091"}))]
 pub(crate) struct ReplaceNode {
-    /// The address of its peer listener, as `host:port`. By default that of the lost node.
+    /// The address of the replacement's peer listener, as `host:port`. The default is the lost node's address.
     #[schema(nullable = false)]
     peer_address: Option<String>,
 }
 
-/// A node that has become a member.
+/// A node that has joined the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"node_id": 2}))]
 pub(crate) struct AcceptedNode {

@@ -1,4 +1,4 @@
-//! The routes of nodes, the quorum and replicas.
+//! Routes that administer nodes, cluster configs, the metadata quorum and replicas.
 
 mod config;
 mod elections;

@@ -1,4 +1,4 @@
-//! The cluster and its nodes.
+//! Routes that describe the cluster and its nodes.
 
 use serde::Serialize;
 use tidegate_api::error::ApiError;
@@ -48,6 +48,8 @@ async fn get_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Re
     describe_node(state.gateway()?, path.node_id)
 }
 
+/// Builds the response that describes one node.
+///
 /// # Errors
 /// 404 `node-not-found`.
 pub(super) fn describe_node(gateway: &Gateway, node_id: NodeId) -> Result<JsonBody<NodeDetail>, ApiError> {
@@ -103,7 +105,7 @@ pub(crate) struct ClusterDetail {
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions_lacking_racks: Vec<PartitionName>,
-    /// Faults of partitions and nodes.
+    /// The cluster's health report, which lists the current faults of partitions and nodes.
     health: Health,
 }
 
@@ -117,9 +119,9 @@ pub(crate) struct NodeDetail {
     /// The node's id.
     #[schema(value_type = u32)]
     pub(crate) node_id: u64,
-    /// `online`; `fenced` while the node starts or does not answer; `stopping` during its controlled shutdown;
-    /// `draining` or `drained` if it is online and was drained, while it leads partitions and when it leads none. Later
-    /// versions may add states.
+    /// `online`; `fenced` while the node is starting or unresponsive; `stopping` during its controlled shutdown;
+    /// `draining` if it was told to drain but still leads partitions; `drained` once it leads none. A draining or
+    /// drained node is still online. Later versions may add states.
     #[schema(value_type = String)]
     state: &'static str,
     /// `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later
@@ -136,11 +138,12 @@ pub(crate) struct NodeDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_address: Option<String>,
-    /// Number of partitions that the node leads. Without `describe` on the cluster, only topics that the caller may
-    /// describe count.
+    /// Number of partitions that the node leads. If the caller lacks `describe` on the cluster, only topics that it may
+    /// describe are counted.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     leaders: u64,
-    /// Number of partitions that the node has a replica of. The same topics count.
+    /// Number of replicas on the node. If the caller lacks `describe` on the cluster, only topics that it may describe
+    /// are counted.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     replicas: u64,
     /// The node's rack, if it is configured.

@@ -1,4 +1,4 @@
-//! The metadata quorum, and the cluster version.
+//! Routes that describe the metadata quorum and upgrade the cluster version.
 
 use serde::Serialize;
 use tidegate_api::error::ApiError;
@@ -16,7 +16,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Describe the metadata quorum
 ///
-/// Returns the quorum as the node that answers sees it, also while there is no controller.
+/// Returns the responding node's view of the quorum. This works even while there is no controller.
 #[utoipa::path(
     get, path = "/v1/cluster/quorum", operation_id = "getQuorum", tag = "cluster",
     responses((status = 200, description = "The state of the quorum", body = QuorumDetail))
@@ -27,7 +27,7 @@ async fn get_quorum(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<
 
 /// Plan an upgrade
 ///
-/// Returns the cluster version, and the versions that the program of each node supports.
+/// Returns the cluster version, and the versions that each node's binary supports.
 #[utoipa::path(
     get, path = "/v1/cluster/upgrade", operation_id = "planUpgrade", tag = "cluster",
     responses((status = 200, description = "The versions", body = UpgradePlan))
@@ -38,8 +38,8 @@ async fn plan_upgrade(state: ApiState, _: Query<NoParameters>) -> Result<JsonBod
 
 /// Finalize an upgrade
 ///
-/// Raises the cluster version to `target_version`. Programs that do not support that version cannot be started any
-/// more. The request can be repeated.
+/// Raises the cluster version to `target_version`. Afterwards, binaries that do not support that version can no longer
+/// start. The request is safe to retry.
 #[utoipa::path(
     post, path = "/v1/cluster/upgrade/finalize", operation_id = "finalizeUpgrade", tag = "cluster",
     responses((status = 200, description = "The versions after the change", body = UpgradePlan))
@@ -57,17 +57,17 @@ async fn finalize_upgrade(state: ApiState, _: Query<NoParameters>) -> Result<Jso
     "metadata_bytes": 1840, "members": [{"node_id": 1, "voter": true, "matched_version": 17}]
 }))]
 pub(crate) struct QuorumDetail {
-    /// The node that answers.
+    /// The id of the responding node.
     #[schema(value_type = u32)]
     node_id: u64,
-    /// Its role: `leader`, `follower`, `candidate`, `learner` or `stopped`.
+    /// The responding node's Raft role: `leader`, `follower`, `candidate`, `learner` or `stopped`.
     #[schema(value_type = String)]
     role: &'static str,
-    /// The Raft term. It rises with each election.
+    /// The Raft term, which increases with each election.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     term: u64,
-    /// The active controller. Absent if this node has not heard from it recently, or is a leader that no majority
-    /// answers.
+    /// The active controller. Absent if this node has not heard from it recently, or if this node is the leader but
+    /// cannot reach a majority.
     #[schema(nullable = false, value_type = Option<u32>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     controller: Option<u64>,
@@ -90,13 +90,13 @@ pub(crate) struct QuorumMember {
     /// The node's id.
     #[schema(value_type = u32)]
     node_id: u64,
-    /// Whether it votes. A learner only receives the metadata.
+    /// Whether the node is a voter. Otherwise it is a learner, which only receives the metadata.
     voter: bool,
-    /// Its address for other nodes, if it has a peer listener.
+    /// The address at which other nodes reach this node, if it has a peer listener.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_address: Option<String>,
-    /// The last metadata log entry that it is known to have. Only the leader knows this.
+    /// The last metadata log entry that the node is known to have. Only the leader reports this.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     matched_version: Option<u64>,
@@ -123,32 +123,33 @@ impl From<QuorumDescription> for QuorumDetail {
     }
 }
 
-/// The cluster version, and the versions of the nodes.
+/// The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each
+/// node supports.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "cluster_version": 1, "target_version": 2, "nodes": [{"node_id": 1, "release": "0.1.0", "min_version": 1, "max_version": 2}]
 }))]
 pub(crate) struct UpgradePlan {
-    /// The version of the formats that the nodes write.
+    /// The current cluster version, which determines the data formats that the nodes write.
     cluster_version: u32,
-    /// The highest version that all nodes support.
+    /// The highest cluster version that all nodes support. Finalizing the upgrade raises the cluster to this version.
     target_version: u32,
     /// The nodes, ordered by id.
     nodes: Vec<NodeVersions>,
 }
 
-/// The program of a node, as of its last start.
+/// A node's release and the cluster versions that it supports, as of the node's last start.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"node_id": 1, "release": "0.1.0", "min_version": 1, "max_version": 2}))]
 pub(crate) struct NodeVersions {
     /// The node's id.
     #[schema(value_type = u32)]
     node_id: u64,
-    /// The release of its program.
+    /// The release of the node's binary.
     release: String,
-    /// The lowest cluster version that the program supports.
+    /// The lowest cluster version that the binary supports.
     min_version: u32,
-    /// The highest cluster version that the program supports.
+    /// The highest cluster version that the binary supports.
     max_version: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Moving partitions to other replicas.
+//! Routes that plan, start, describe and cancel partition reassignments.
 
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-/// The range of `throttle_bytes_per_second`.
+/// The allowed values of a reassignment's `throttle_bytes_per_second`.
 const THROTTLES: std::ops::RangeInclusive<u64> = 1_024..=9_007_199_254_740_991;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -24,15 +24,15 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(get_reassignment, cancel_reassignment))
 }
 
-/// Move partitions to other replicas
+/// Reassign partitions
 ///
-/// The new replicas copy each partition while it stays in use. When they are all in sync, the other replicas are
-/// removed. The number of replicas can change too.
+/// The new replicas copy each partition while it stays available. When they are all in sync, the replicas that are no
+/// longer assigned are removed. A reassignment can also change the number of replicas.
 #[utoipa::path(
     post, path = "/v1/reassignments", operation_id = "createReassignment", tag = "cluster",
     request_body(content = CreateReassignment, content_type = "application/json"),
     responses(
-        (status = 202, description = "The reassignment has begun", body = ReassignmentDetail, headers(("Location" = String, description = "The reassignment's URL, relative to that of the request"))),
+        (status = 202, description = "The reassignment has started", body = ReassignmentDetail, headers(("Location" = String, description = "The reassignment's URL, relative to the request URL"))),
     )
 )]
 async fn create_reassignment(
@@ -42,7 +42,7 @@ async fn create_reassignment(
 ) -> Result<Response, ApiError> {
     let CreateReassignment { partitions, throttle_bytes_per_second: throttle } = body.value;
     if throttle.is_some_and(|throttle| !THROTTLES.contains(&throttle)) {
-        let detail = format!("the throttle is {} to {} bytes per second", THROTTLES.start(), THROTTLES.end());
+        let detail = format!("the throttle must be {} to {} bytes per second", THROTTLES.start(), THROTTLES.end());
         return Err(ApiError::invalid("/throttle_bytes_per_second", "out-of-range", detail));
     }
     let new_move = |wanted: WantedReplicas| NewMove {
@@ -56,12 +56,13 @@ async fn create_reassignment(
 
 /// Plan a reassignment
 ///
-/// Returns the moves that spread the replicas of topics over racks, then over nodes, and that spread their preferred
-/// leaders. Replicas of other topics do not count. The request changes nothing. To begin the moves, send each `to` as
-/// `replicas` to `POST /v1/reassignments`.
+/// Returns the moves that spread the topics' replicas across racks and then across nodes, and that balance their
+/// preferred leaders. Replicas of other topics are ignored. The request changes nothing. To start the moves, send each
+/// `to` as `replicas` to `POST /v1/reassignments`.
 ///
-/// A problem `validation-failed` has the code `unknown-node`, `too-few-nodes`, `out-of-range` or `plan-too-large` in
-/// its `errors`. A plan places at most 300,000 replicas, fewer on many nodes, and moves at most 10,000 partitions.
+/// A `validation-failed` problem has the code `unknown-node`, `too-few-nodes`, `out-of-range` or `plan-too-large` in
+/// its `errors`. A plan places at most 300,000 replicas (fewer if there are many nodes), and moves at most 10,000
+/// partitions.
 #[utoipa::path(
     post, path = "/v1/reassignments/plan", operation_id = "planReassignment", tag = "cluster",
     request_body(content = ReassignmentGoal, content_type = "application/json"),
@@ -118,8 +119,8 @@ async fn get_reassignment(
 
 /// Cancel a reassignment
 ///
-/// The partitions that are still being moved get their former replicas back. The others keep their new ones. The
-/// request can be repeated.
+/// Partitions that are still being moved revert to their previous replicas. Partitions that have finished moving keep
+/// their new replicas. The request is safe to retry.
 #[utoipa::path(
     delete, path = "/v1/reassignments/{reassignment_id}", operation_id = "cancelReassignment", tag = "cluster", params(ReassignmentPath),
     responses((status = 204, description = "No partition of the reassignment is being moved"))
@@ -137,14 +138,14 @@ async fn cancel_reassignment(
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"partitions": [{"topic": "flights", "partition": 0, "replicas": [1]}], "throttle_bytes_per_second": 10485760}))]
 pub(crate) struct CreateReassignment {
-    /// 1 to 10,000 partitions.
+    /// The partitions to reassign (1 to 10,000), each with its target replicas.
     partitions: Vec<WantedReplicas>,
-    /// The limit for copying, for each node that gets replicas. By default there is none.
+    /// The replication throttle for each node that receives replicas. By default there is no throttle.
     #[schema(nullable = false, minimum = 1024, maximum = 9_007_199_254_740_991_i64)]
     throttle_bytes_per_second: Option<u64>,
 }
 
-/// The replicas that a partition is to have.
+/// The target replicas of a partition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "flights", "partition": 0, "replicas": [2, 3, 1]}))]
 pub(crate) struct WantedReplicas {
@@ -156,28 +157,28 @@ pub(crate) struct WantedReplicas {
     replicas: Vec<u32>,
 }
 
-/// What a plan is to achieve.
+/// A request for a reassignment plan: which topics to balance across which brokers.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["flights"], "nodes": [1], "min_replication_factor": 1}))]
 pub(crate) struct ReassignmentGoal {
-    /// The topics to spread. Each needs the right `describe`. The default is all topics that the caller may describe,
-    /// internal ones included.
+    /// The topics to spread. The caller needs the `describe` permission on each. The default is all topics that the
+    /// caller may describe, including internal topics.
     #[schema(nullable = false, min_items = 1, max_items = 10_000)]
     topics: Option<Vec<String>>,
     /// The ids of the brokers that get the replicas. The default is all brokers that are online and not drained.
     #[schema(nullable = false, value_type = Option<Vec<u32>>)]
     nodes: Option<Vec<u64>>,
-    /// Partitions with fewer replicas get this number. All others keep their number.
+    /// Partitions with fewer replicas are raised to this replication factor. Other partitions keep theirs.
     #[schema(nullable = false, minimum = 1, maximum = 65_535)]
     min_replication_factor: Option<u16>,
 }
 
-/// The moves that achieve a goal.
+/// A proposed reassignment: the partition moves that would balance the requested topics.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"partitions": [{"topic": "flights", "partition": 0, "from": [1, 2], "to": [1, 3]}]}))]
 pub(crate) struct ReassignmentPlan {
-    /// The partitions whose replicas would change, if only in their order. Topics are ordered as in the request, or
-    /// else by name.
+    /// The partitions whose replicas or replica order would change. Topics are ordered as in the request, or by name if
+    /// the request lists none.
     partitions: Vec<ProposedMove>,
 }
 
@@ -195,7 +196,7 @@ pub(crate) struct ProposedMove {
     /// The replicas after the move, the preferred leader first.
     #[schema(value_type = Vec<u32>)]
     to: Vec<NodeId>,
-    /// The size of the leader's log, which each new replica copies. Absent if no leader answers.
+    /// The size of the leader's log, which each new replica copies. Absent if no leader responds.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     size_bytes: Option<u64>,
@@ -213,7 +214,7 @@ pub(crate) struct ReassignmentDetail {
     state: &'static str,
     /// The number of partitions in the request.
     partition_count: u32,
-    /// The limit for copying, if there is one.
+    /// The replication throttle, if there is one.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     throttle_bytes_per_second: Option<u64>,
@@ -235,12 +236,12 @@ pub(crate) struct MovingPartition {
     /// The replicas after the move.
     #[schema(value_type = Vec<u32>)]
     to: Vec<NodeId>,
-    /// The replicas of `to` that are not in sync yet.
+    /// The target replicas that are not in sync yet.
     #[schema(value_type = Vec<u32>)]
     waiting_for: Vec<NodeId>,
 }
 
-/// Reassignments.
+/// A list of reassignments.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": [{"reassignment_id": 17, "state": "completed", "partition_count": 1, "moving": []}]}))]
 pub(crate) struct ReassignmentList {

@@ -1,4 +1,4 @@
-//! Consumer groups from outside: listing, describing with lag, and deleting.
+//! Routes that list, describe and delete consumer groups, and report their lag.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -21,11 +21,11 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(get_group_lag))
 }
 
-/// The groups of the node.
+/// A list of consumer groups.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": [{"group_id": "billing", "state": "stable", "member_count": 2}]}))]
 struct GroupPage {
-    /// The groups, by name.
+    /// The groups, ordered by name.
     items: Vec<GroupItem>,
 }
 
@@ -35,19 +35,20 @@ struct GroupPage {
 struct GroupItem {
     /// The group's name.
     group_id: String,
-    /// `empty`, `reconciling` while partitions are passed on, or `stable`.
+    /// `empty`, `reconciling` (partitions are moving between members) or `stable`.
     #[schema(value_type = String)]
     state: &'static str,
     /// The number of members.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     member_count: usize,
-    /// The user in whose share the group counts. Absent if it has none, or if the caller may not describe the cluster.
+    /// The user who owns the group, and whose resource limits it counts against. Absent if the group has no owner, or
+    /// if the caller may not describe the cluster.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
 }
 
-/// A group, with its members and how far it is.
+/// A consumer group, with its members and its lag.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "group_id": "billing", "state": "stable", "epoch": 3, "lag_records": 12, "lag_seconds": 1.5,
@@ -63,20 +64,20 @@ struct GroupItem {
 struct GroupDetail {
     /// The group's name.
     group_id: String,
-    /// `empty`, `reconciling` while partitions are passed on, or `stable`.
+    /// `empty`, `reconciling` (partitions are moving between members) or `stable`.
     #[schema(value_type = String)]
     state: &'static str,
-    /// Rises with each change of members, subscriptions and topics.
+    /// The group epoch, which increases with each change of members, subscriptions or topics.
     epoch: i32,
-    /// The records that the group has not read yet, in all partitions that are available.
+    /// The number of records that the group has not read yet, summed over all available partitions.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lag_records: u64,
-    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
-    /// read.
+    /// The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+    /// record cannot be read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<f64>,
-    /// The members, by name.
+    /// The members, ordered by name.
     members: Vec<GroupMemberItem>,
     /// The partitions that the group reads or has read.
     partitions: Vec<GroupPartition>,
@@ -91,29 +92,29 @@ struct GroupDetail {
 struct GroupMemberItem {
     /// The member's name.
     member_id: String,
-    /// The epoch of its partitions.
+    /// The epoch of the member's assignment.
     member_epoch: i32,
-    /// The name of the client's program.
+    /// The name of the client application.
     client_id: String,
-    /// How partitions are distributed.
+    /// The strategy that assigns partitions to members.
     assignor: String,
     /// The protocol of a Kafka client: `classic` or `consumer`. Absent for a member that uses HTTP.
     #[schema(value_type = Option<String>, nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka_protocol: Option<&'static str>,
-    /// Its partitions.
+    /// The partitions assigned to the member.
     assignment: Vec<PartitionName>,
-    /// Partitions that it has been asked to give up.
+    /// The partitions that the member has been asked to give up.
     revoking: Vec<PartitionName>,
-    /// The name that the client keeps when it starts again. Absent if it has none.
+    /// The static membership id, which the client keeps across restarts. Absent if it has none.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     instance_id: Option<String>,
-    /// Whether the member has left, and its partitions are kept for it.
+    /// Whether the member has left temporarily and keeps its partitions (static membership).
     away: bool,
 }
 
-/// How far a group is in a partition.
+/// A group's committed offset and lag in one partition.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "topic": "orders", "partition": 0, "next_offset": 1042, "latest_offset": 1054, "lag_records": 12, "lag_seconds": 1.5,
@@ -124,7 +125,7 @@ struct GroupPartition {
     topic: String,
     /// The partition.
     partition: u32,
-    /// The committed offset: that of the next record to read. Absent if the group has committed none.
+    /// The committed offset, which is the offset of the next record to read. Absent if the group has committed none.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     next_offset: Option<u64>,
@@ -132,13 +133,13 @@ struct GroupPartition {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,
-    /// The records that the group has not read yet. Deleted records do not count. Absent if the partition is not
-    /// available.
+    /// The number of records that the group has not read yet, excluding deleted records. Absent if the partition is
+    /// unavailable.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_records: Option<u64>,
-    /// The age of the first of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
-    /// read.
+    /// The age of the first unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+    /// record cannot be read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<f64>,
@@ -152,17 +153,17 @@ struct GroupPartition {
     member_id: Option<String>,
 }
 
-/// How far a group is behind.
+/// A group's lag.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"records": 12, "seconds": 1.5, "unavailable_partitions": 0, "partitions": [
     {"topic": "orders", "partition": 0, "next_offset": 1042, "latest_offset": 1054, "lag_records": 12, "lag_seconds": 1.5}
 ]}))]
 struct GroupLag {
-    /// The records that the group has not read yet, in all partitions that are available.
+    /// The number of records that the group has not read yet, summed over all available partitions.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: u64,
-    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
-    /// read.
+    /// The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+    /// record cannot be read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     seconds: Option<f64>,
@@ -202,7 +203,7 @@ async fn get_group(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> 
     Ok(JsonBody(GroupDetail::new(&group, &lag)).into_response())
 }
 
-/// Get the lag of a group
+/// Get a group's lag
 ///
 /// Returns how far the group is behind, in records and in seconds.
 #[utoipa::path(
@@ -222,7 +223,7 @@ async fn get_group_lag(state: ApiState, path: GroupPath, _: Query<NoParameters>)
 
 /// Delete a group
 ///
-/// Deletes a group without members, and its offsets.
+/// Deletes a group and its committed offsets. The group must have no members.
 #[utoipa::path(
     delete, path = "/v1/groups/{group}", operation_id = "deleteGroup", tag = "groups", params(GroupPath),
     responses((status = 204, description = "The group was deleted"))

@@ -1,4 +1,4 @@
-//! The offsets of consumer groups: reading, committing, resetting and deleting them.
+//! Routes that read, commit, reset and delete a consumer group's offsets.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -27,7 +27,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1042}]}))]
 struct CommitOffsets {
-    /// The offsets. All are committed, or none.
+    /// The offsets, which are committed atomically.
     #[schema(max_items = 10_000)]
     offsets: Vec<OffsetItem>,
 }
@@ -36,9 +36,9 @@ struct CommitOffsets {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"cursor": "AQEAAA", "offsets": [{"topic": "orders", "partition": 0, "next_offset": 1042}]}))]
 struct CommitMemberOffsets {
-    /// The cursor of the member's last answer.
+    /// The `cursor` (an opaque position token) from the last response that the member received.
     cursor: String,
-    /// The offsets. All are committed, or none.
+    /// The offsets, which are committed atomically.
     #[schema(max_items = 10_000)]
     offsets: Vec<OffsetItem>,
 }
@@ -66,45 +66,46 @@ struct CommittedOffset {
     metadata: String,
 }
 
-/// Where a group continues: exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset outside a
-/// partition becomes the partition's nearest end.
+/// The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An
+/// offset that is out of range is clamped to the start or the end of the partition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["orders"], "at": "earliest", "dry_run": true}))]
 struct ResetOffsets {
-    /// The topics. The default is all topics for which the group has offsets.
+    /// The topics whose offsets are reset. The default is all topics for which the group has offsets.
     #[schema(nullable = false, max_items = 1000)]
     topics: Option<Vec<String>>,
-    /// At the `earliest` record, or at the end (`latest`).
+    /// Reset to the `earliest` record, or to the end (`latest`).
     #[schema(value_type = Option<String>, nullable = false, pattern = "^(earliest|latest)$")]
     at: Option<End>,
-    /// At this offset.
+    /// Reset to this offset.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     offset: Option<u64>,
-    /// At the first record with at least this timestamp, in ms since 1970-01-01 UTC; at the end if there is none.
+    /// Reset to the first record with at least this timestamp, in ms since 1970-01-01 UTC, or to the end if there is no
+    /// such record.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     timestamp: Option<i64>,
-    /// This number of records before the end.
+    /// Reset to this number of records before the end.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     tail: Option<u64>,
-    /// This number of offsets later; earlier if it is negative.
+    /// Move forward by this number of offsets, or backward if it is negative.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     shift_by: Option<i64>,
-    /// Whether to return only the plan.
+    /// Whether to only compute and return the new offsets, without committing them.
     #[schema(nullable = false, default = true)]
     dry_run: Option<bool>,
 }
 
-/// The offsets of a group before and after a reset.
+/// A group's offsets before and after a reset.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"applied": false, "offsets": [{"topic": "orders", "partition": 0, "expected_next_offset": 1042, "next_offset": 0}]}))]
 struct ResetPlan {
     /// Whether the new offsets are committed.
     applied: bool,
-    /// The changes. `commitOffsets` accepts this list.
+    /// The old and new offset of each partition. To apply the reset, send this list to `commitOffsets`.
     offsets: Vec<PlannedOffset>,
 }
 
-/// The change of one offset.
+/// One partition's committed offset before and after a reset.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "expected_next_offset": 1042, "next_offset": 0}))]
 struct PlannedOffset {
@@ -121,10 +122,10 @@ struct PlannedOffset {
     next_offset: u64,
 }
 
-/// Get the offsets of a group
+/// Get a group's offsets
 ///
-/// Returns the committed offsets, also those of partitions that are not available. If a log has lost records that the
-/// group has read, the offset is that at which the group continues.
+/// Returns the committed offsets, even for unavailable partitions. If a log has lost records that the group had already
+/// read, the response contains the offset at which the group will resume.
 #[utoipa::path(
     get, path = "/v1/groups/{group}/offsets", operation_id = "getGroupOffsets", tag = "groups", params(GroupPath),
     responses((status = 200, description = "The offsets", body = GroupOffsets))
@@ -142,11 +143,11 @@ async fn get_group_offsets(state: ApiState, path: GroupPath, _: Query<NoParamete
     Ok(JsonBody(GroupOffsets { offsets: offsets.collect() }).into_response())
 }
 
-/// Reset the offsets of a group
+/// Reset a group's offsets
 ///
-/// Returns a plan with the old and the new offset of each partition. With `dry_run: false`, also commits it; the group
-/// must have no members then. A repeated request is planned again, so `shift_by` would apply twice. Sending the plan's
-/// `offsets` to `commitOffsets` is safe to repeat.
+/// Returns a plan with the old and the new offset of each partition. With `dry_run: false`, the plan is also committed,
+/// which requires that the group has no members. A retry computes a new plan, so `shift_by` would apply twice. To reset
+/// in a way that is safe to retry, send the plan's `offsets` to `commitOffsets`.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/offsets/reset", operation_id = "resetOffsets", tag = "groups", params(GroupPath),
     request_body(content = ResetOffsets, content_type = "application/json"),
@@ -170,7 +171,7 @@ async fn reset_offsets(
         return Err(ApiError::invalid(
             "",
             "exactly-one-of",
-            "exactly one of at, offset, timestamp, tail and shift_by is given",
+            "exactly one of at, offset, timestamp, tail and shift_by is required",
         ));
     };
     let gateway = state.gateway()?;
@@ -217,11 +218,11 @@ struct DeleteOffsets {
     topic: String,
 }
 
-/// Delete the offsets of a topic
+/// Delete a group's offsets for a topic
 ///
-/// Deletes the group's offsets in all partitions of a topic, which then no longer counts for the group's lag. The group
-/// can have members. If one of them reads the topic, the answer is 409 `group-not-empty`. The caller must be allowed to
-/// describe the topic.
+/// Deletes the group's offsets in all partitions of a topic, so that the topic no longer counts toward the group's lag.
+/// The group may have members, but if one of them reads the topic, the response is 409 `group-not-empty`. The caller
+/// must be allowed to describe the topic.
 #[utoipa::path(
     delete, path = "/v1/groups/{group}/offsets", operation_id = "deleteOffsets", tag = "groups", params(GroupPath, DeleteOffsets),
     responses((status = 204, description = "The group has no offsets in the topic"))
@@ -237,10 +238,10 @@ async fn delete_offsets(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Commit offsets of a member
+/// Commit a member's offsets
 ///
-/// Commits offsets of the member's partitions between two polls. Use it with polls that have `ack: false`, if records
-/// are not processed in the order in which polls return them. The offsets can also move back.
+/// Commits offsets for the member's partitions between polls. Use it together with `ack: false` polls if you process
+/// records out of order. Offsets may also move backward.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/members/{member}/offsets", operation_id = "commitMemberOffsets", tag = "groups",
     params(GroupMemberPath), request_body(content = CommitMemberOffsets, content_type = "application/json"),

@@ -18,9 +18,11 @@ use tidegate_api::state::ApiState;
 use tidegate_listener::jwt::IssuerConfig;
 use tidegate_types::ErrorCode;
 
-/// Allows only the page's own files and the node's API. The UI kit sets styles from scripts.
+/// The console's `Content-Security-Policy`. It allows only the console's own files and the node's API, plus inline
+/// styles, because the UI library sets styles from scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'self'; form-action 'none'; connect-src 'self'";
-/// The page finds its files, its routes and the API relative to this element.
+/// The start of the `<base>` element in the console's `index.html`. The console resolves the URLs of its files, its
+/// pages and the API against this element.
 const BASE: &str = r#"<base href="./""#;
 const CONTENT_TYPES: [(&str, &str); 3] =
     [(".js", "text/javascript; charset=utf-8"), (".css", "text/css; charset=utf-8"), (".svg", "image/svg+xml")];
@@ -33,7 +35,7 @@ pub(crate) fn pages() -> Router<ApiState> {
         .route("/tidegate.js", get(serve_client))
 }
 
-/// Every path outside `assets/` is a view, and gets the one page.
+/// Serves a console file. Every path outside `assets/` is a client-side route, and returns `index.html`.
 async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
     let path = uri.path().strip_prefix("/console/").unwrap_or_default();
     let name = if path.starts_with("assets/") { path } else { "index.html" };
@@ -50,7 +52,7 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
     }
     let content_type =
         CONTENT_TYPES.iter().find(|(ending, _)| name.ends_with(ending)).map_or("application/octet-stream", |it| it.1);
-    // The name has a hash of the content.
+    // The file name contains a hash of the content, so the file can be cached indefinitely.
     let head = [
         (CONTENT_TYPE, content_type),
         (CACHE_CONTROL, "public, max-age=31536000, immutable"),
@@ -59,13 +61,13 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
     respond(head, compressed, &headers)
 }
 
-/// The page may also call the identity providers at which people sign in.
+/// The content security policy, extended so that the page can reach the identity providers used for sign-in.
 fn policy(state: &ApiState) -> String {
     let issuers = state.config().issuers.iter().flat_map(|issuers| issuers.configs());
     issuers.filter_map(IssuerConfig::console_origin).fold(POLICY.to_owned(), |policy, origin| policy + " " + &origin)
 }
 
-/// Any page may import the client. Whether it may call the node is decided by `cors.origins`.
+/// Serves the TypeScript client. Any page may import it; `cors.origins` decides which pages may send API requests.
 async fn serve_client(state: ApiState, headers: HeaderMap) -> Result<Response, ApiError> {
     let head = [
         (CONTENT_TYPE, "text/javascript; charset=utf-8"),
@@ -81,7 +83,7 @@ fn file(state: &ApiState, name: &str) -> Result<&'static [u8], ApiError> {
     let detail = if files.is_empty() {
         "this binary was built without the console: run `make run`"
     } else {
-        "there is no such file"
+        "there is no such file in the web console"
     };
     let found = files.iter().find_map(|&(own, compressed)| (own == name).then_some(compressed));
     found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, detail))

@@ -1,4 +1,4 @@
-//! The limits of the node.
+//! The route that reports the limits which this node applies to clients.
 
 use serde::Serialize;
 use tidegate_api::error::ApiError;
@@ -47,7 +47,7 @@ macro_rules! limits_response {
     };
 }
 
-/// No limit is anywhere near 2⁶⁴.
+/// Converts a limit to `u64`. No limit is anywhere near 2⁶⁴.
 fn number<N: TryInto<u64>>(limit: N) -> u64 {
     limit.try_into().unwrap_or(u64::MAX)
 }
@@ -67,13 +67,14 @@ limits_response! {
     header_bytes_per_record = |limits: &Limits| limits.header_bytes_per_record, 65_536;
     /// Maximum depth of a JSON value.
     json_depth = |limits: &Limits| limits.json_depth, 128;
-    /// Maximum size of a request's head in bytes.
+    /// Maximum size of the request line and headers in bytes.
     head_bytes = |limits: &Limits| limits.head_bytes, 32_768;
-    /// Maximum time until a request's head is complete, in ms.
+    /// Maximum time to receive the request line and headers, in ms.
     head_timeout_ms = |limits: &Limits| limits.head_timeout_ms, 10_000;
     /// Maximum time without data in a request body, in ms.
     body_idle_timeout_ms = |limits: &Limits| limits.body_idle_timeout_ms, 30_000;
-    /// Maximum size of all requests in progress on the node, and again of all responses, in bytes.
+    /// Maximum total size of the requests in progress on the node, in bytes. The same limit applies separately to
+    /// responses.
     in_flight_bytes = |limits: &Limits| limits.in_flight_bytes, 268_435_456;
     /// Maximum size of the requests that wait for one partition, in bytes.
     partition_in_flight_bytes = |limits: &Limits| limits.partition_in_flight_bytes, 67_108_864;
@@ -89,9 +90,9 @@ limits_response! {
     connections = |limits: &Limits| limits.connections, 20_000;
     /// Maximum number of partitions on the node, in all topics together. Each partition needs an open file.
     partitions = |limits: &Limits| limits.partitions, 487_520;
-    /// Maximum number of older segments that responses keep open.
+    /// Maximum number of older log segment files that can be kept open for sending fetch responses.
     response_files = |limits: &Limits| limits.response_files, 8_192;
-    /// Maximum number of connections to the endpoints of queues.
+    /// Maximum number of connections that the node opens to push queue records to webhook endpoints.
     push_connections = |limits: &Limits| limits.push_connections, 8_192;
     /// Maximum number of partitions of a topic.
     partitions_per_topic = |_: &Limits| limits::PARTITIONS_PER_TOPIC_MAX, 10_000;

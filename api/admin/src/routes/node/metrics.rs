@@ -1,4 +1,4 @@
-//! The metrics of the node. They are also available while the node starts and stops.
+//! Serves the node's Prometheus metrics, which are available even while the node starts and stops.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-/// The most pairs of group and topic with series of their own in the metrics. Prometheus keeps all series in memory.
+/// Maximum number of (group, topic) pairs that get their own series, because Prometheus keeps all series in memory.
 const LISTED_GROUPS_MAX: usize = 1_000;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {

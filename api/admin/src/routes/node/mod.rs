@@ -1,4 +1,4 @@
-//! The node itself: limits, rates, documentation and the console.
+//! Routes for the node's limits, metrics, statistics, API documentation and console.
 
 pub(crate) mod console;
 pub(crate) mod docs;

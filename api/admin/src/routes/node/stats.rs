@@ -1,4 +1,4 @@
-//! Sizes, rates and lag: sorted lists of topics and groups, and the last hour of each.
+//! Routes for statistics: topics and groups sorted by size, throughput or lag, and the last hour of history for each.
 
 use std::time::Duration;
 
@@ -50,19 +50,19 @@ enum GroupSort {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct TopicStatsQuery {
-    /// Only topics whose names contain this text, in any case.
+    /// Only topics whose names contain this text, ignoring case.
     #[param(nullable = false)]
     contains: Option<String>,
     /// Whether internal topics are listed.
     #[param(nullable = false, default = false)]
     internal: Option<bool>,
-    /// The order: by `name` (the default), or by a number with the largest first. `rate` is that of written records.
+    /// Sort by `name` (the default), or by a statistic in descending order. `rate` is the records written per second.
     #[param(nullable = false, inline)]
     sort: Option<TopicSort>,
     /// Whether the order is reversed.
     #[param(nullable = false, default = false)]
     reverse: Option<bool>,
-    /// The number of topics before the page.
+    /// The number of topics to skip before the page starts.
     #[param(nullable = false, default = 0)]
     skip: Option<u32>,
     /// Maximum number of topics in the page.
@@ -75,19 +75,19 @@ struct TopicStatsQuery {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct GroupStatsQuery {
-    /// Only groups whose names contain this text, in any case.
+    /// Only groups whose names contain this text, ignoring case.
     #[param(nullable = false)]
     contains: Option<String>,
     /// Only groups with offsets in this topic.
     #[param(nullable = false)]
     topic: Option<String>,
-    /// The order: by `name` (the default), or by a number with the largest first.
+    /// Sort by `name` (the default), or by a statistic in descending order.
     #[param(nullable = false, inline)]
     sort: Option<GroupSort>,
     /// Whether the order is reversed.
     #[param(nullable = false, default = false)]
     reverse: Option<bool>,
-    /// The number of groups before the page.
+    /// The number of groups to skip before the page starts.
     #[param(nullable = false, default = 0)]
     skip: Option<u32>,
     /// Maximum number of groups in the page.
@@ -95,10 +95,10 @@ struct GroupStatsQuery {
     limit: Option<u32>,
 }
 
-/// Get the numbers of the cluster
+/// Get cluster statistics
 ///
-/// Returns the partitions and the disk of each node, the rates of the last hour, and the latest changes. Rates are the
-/// sums over all nodes.
+/// Returns each node's partition counts and disk usage, the throughput of the last hour, and the latest changes to the
+/// cluster. Throughput is summed over all nodes.
 #[utoipa::path(
     get, path = "/v1/stats/cluster", operation_id = "getClusterStats", tag = "stats",
     responses((status = 200, description = "The numbers", body = ClusterStats))
@@ -115,9 +115,9 @@ async fn get_cluster_stats(state: ApiState, _: Query<NoParameters>) -> Result<Js
     }))
 }
 
-/// List topics with their numbers
+/// List topics with their statistics
 ///
-/// The numbers change between two requests, so pages can overlap. `listTopics` lists each topic once.
+/// Statistics change between requests, so pages can overlap. Use `listTopics` to get each topic exactly once.
 #[utoipa::path(
     get, path = "/v1/stats/topics", operation_id = "listTopicStats", tag = "stats", params(TopicStatsQuery),
     responses((status = 200, description = "A page of topics", body = TopicStatsPage))
@@ -144,10 +144,10 @@ async fn list_topic_stats(
     Ok(JsonBody(TopicStatsPage { items: page.iter().map(TopicStatsItem::new).collect(), total }))
 }
 
-/// Get the rates of a topic
+/// Get a topic's throughput
 #[utoipa::path(
     get, path = "/v1/stats/topics/{topic}", operation_id = "getTopicStats", tag = "stats", params(TopicPath),
-    responses((status = 200, description = "The rates of the last hour", body = TrafficHistory))
+    responses((status = 200, description = "Throughput over the last hour", body = TrafficHistory))
 )]
 async fn get_topic_stats(
     state: ApiState,
@@ -158,10 +158,10 @@ async fn get_topic_stats(
     Ok(JsonBody(TrafficHistory::new(gateway.rate_history(Some(gateway.topic(path.topic.as_str())?.id)))))
 }
 
-/// List groups with their numbers
+/// List groups with their statistics
 ///
-/// The numbers change between two requests, so pages can overlap. If the state of some groups cannot be read, the
-/// request fails.
+/// Statistics change between requests, so pages can overlap. If the state of some groups cannot be read, the request
+/// fails.
 #[utoipa::path(
     get, path = "/v1/stats/groups", operation_id = "listGroupStats", tag = "stats", params(GroupStatsQuery),
     responses((status = 200, description = "A page of groups", body = GroupStatsPage))
@@ -188,7 +188,7 @@ async fn list_group_stats(
     Ok(JsonBody(GroupStatsPage { items: page.iter().zip(ages).map(GroupStatsItem::new).collect(), total }))
 }
 
-/// Get the trend of a group
+/// Get a group's lag history
 #[utoipa::path(
     get, path = "/v1/stats/groups/{group}", operation_id = "getGroupStats", tag = "stats", params(GroupPath),
     responses((status = 200, description = "The lag and the rates of the last hour", body = GroupHistory))
@@ -209,7 +209,7 @@ fn name_matcher(contains: Option<String>) -> impl Fn(&str) -> bool {
     move |name| wanted.as_ref().is_none_or(|wanted| name.to_lowercase().contains(wanted))
 }
 
-/// Sorts items that are ordered by name, the largest first, and returns one page of them.
+/// Sorts items by a statistic in descending order, and returns one page. The input must be ordered by name.
 fn page<T>(
     all: &mut [T],
     size: impl Fn(&T) -> f64,
@@ -227,25 +227,26 @@ fn page<T>(
     Ok(&later[..later.len().min(limit as usize)])
 }
 
-/// Records and stored bytes per second.
+/// Throughput in records and stored bytes per second.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"records_in": 5000.0, "bytes_in": 1_600_000.0, "records_out": 0.0, "bytes_out": 0.0}))]
 struct TrafficRates {
-    /// The end of the sample, in ms since 1970-01-01 UTC. Absent in a mean.
+    /// The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average
+    /// rather than a sample.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<i64>,
-    /// Records that were written.
+    /// Records written per second.
     records_in: f32,
-    /// Bytes that were written.
+    /// Bytes written per second.
     bytes_in: f32,
-    /// Records that were sent to readers.
+    /// Records sent to readers per second.
     records_out: f32,
-    /// Bytes that were sent to readers.
+    /// Bytes sent to readers per second.
     bytes_out: f32,
 }
 
-/// The rates of the last hour, or since the node's start.
+/// Throughput over the last hour, or since the node started if that was more recent.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "interval_ms": 5000, "current": {"records_in": 0.0, "bytes_in": 0.0, "records_out": 0.0, "bytes_out": 0.0}, "samples": []
@@ -253,13 +254,13 @@ struct TrafficRates {
 struct TrafficHistory {
     /// The time between two samples in ms.
     interval_ms: u32,
-    /// The mean of the last 30 s.
+    /// The rates averaged over the last 30 seconds.
     current: TrafficRates,
     /// The samples, oldest first. While more than 1,000 topics are in use, the less busy ones have only recent samples.
     samples: Vec<TrafficRates>,
 }
 
-/// A page of topics with their numbers.
+/// A page of topics with their statistics.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": [], "total": 0}))]
 struct TopicStatsPage {
@@ -270,7 +271,7 @@ struct TopicStatsPage {
     total: usize,
 }
 
-/// A topic with its numbers. Partitions that are offline count as empty.
+/// A topic with its statistics. Partitions that are offline count as empty.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "name": "flights", "internal": false, "partition_count": 4, "unwritable_partitions": 0,
@@ -289,15 +290,15 @@ struct TopicStatsItem {
     /// Number of partitions with fewer in-sync replicas than replicas.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     under_replicated_partitions: usize,
-    /// The number of offsets from the earliest to the latest. A compacted topic has fewer records.
+    /// The number of records, estimated as the latest offset minus the earliest. A compacted topic actually has fewer.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: u64,
     /// The size of the segments in bytes.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     size_bytes: u64,
-    /// The mean of the last 30 s.
+    /// The rates averaged over the last 30 seconds.
     rates: TrafficRates,
-    /// The number of groups with offsets in the topic, at the last sample.
+    /// The number of groups with offsets in the topic, as of the last sample.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     group_count: usize,
     /// The lag of the group that is furthest behind in the topic, at the last sample.
@@ -305,7 +306,7 @@ struct TopicStatsItem {
     lag_records: u64,
 }
 
-/// A page of groups with their numbers.
+/// A page of groups with their statistics.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": [], "total": 0}))]
 struct GroupStatsPage {
@@ -316,7 +317,7 @@ struct GroupStatsPage {
     total: usize,
 }
 
-/// A group with its numbers, in all of its topics.
+/// A group with its statistics, across all of its topics.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "group_id": "billing", "state": "stable", "member_count": 2, "topics": ["orders"], "topic_count": 1, "lag_records": 12,
@@ -325,7 +326,7 @@ struct GroupStatsPage {
 struct GroupStatsItem {
     /// The group's name.
     group_id: String,
-    /// `empty`, `reconciling` while partitions are passed on, or `stable`.
+    /// `empty`, `reconciling` (partitions are moving between members) or `stable`.
     #[schema(value_type = String)]
     state: &'static str,
     /// The number of members.
@@ -333,41 +334,43 @@ struct GroupStatsItem {
     member_count: usize,
     /// The first ten topics in which the group has offsets.
     topics: Vec<String>,
-    /// The number of all such topics.
+    /// The total number of topics in which the group has offsets.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     topic_count: usize,
-    /// The records that the group has not read yet, in all partitions that are available.
+    /// The number of records that the group has not read yet, summed over all available partitions.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lag_records: u64,
-    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
-    /// read in time.
+    /// The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+    /// record cannot be read in time.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<f64>,
     /// The number of partitions whose lag is unknown.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     unavailable_partitions: usize,
-    /// For how long the group has had a lag without a commit, in seconds; at most an hour.
+    /// How long the group has been lagging without committing, in seconds; at most an hour.
     stalled_seconds: f64,
-    /// The mean of the last 30 s.
+    /// The rates averaged over the last 30 seconds.
     current: GroupRates,
 }
 
-/// How fast a group moves, in offsets per second.
+/// How fast a group reads and its partitions grow, in offsets per second.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"timestamp": 1_763_709_600_000_i64, "lag_records": 12, "read": 120.0, "written": 100.0}))]
 struct GroupRates {
-    /// The end of the sample, in ms since 1970-01-01 UTC. Absent in a mean.
+    /// The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average
+    /// rather than a sample.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<i64>,
-    /// The records that the group had not read at that time. Absent in a mean.
+    /// The group's lag in records at the time of the sample. Absent if this object is the 30-second average rather than
+    /// a sample.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_records: Option<u64>,
-    /// The advance of the group's committed offsets.
+    /// How fast the group's committed offsets advance, in offsets per second.
     read: f32,
-    /// The growth of the group's partitions.
+    /// How fast the group's partitions grow, in offsets per second.
     written: f32,
 }
 
@@ -377,33 +380,34 @@ struct GroupRates {
 struct GroupHistory {
     /// The time between two samples in ms.
     interval_ms: u32,
-    /// For how long the group has had a lag without a commit, in seconds; at most an hour.
+    /// How long the group has been lagging without committing, in seconds; at most an hour.
     stalled_seconds: f64,
-    /// The mean of the last 30 s.
+    /// The rates averaged over the last 30 seconds.
     current: GroupRates,
     /// The samples, oldest first. While more than 1,000 groups are in use, those with the least lag have only recent
     /// samples.
     samples: Vec<GroupRates>,
 }
 
-/// The numbers of the cluster.
+/// Cluster statistics.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "topic_count": 1, "partition_count": 4, "nodes": [{"node_id": 1, "leader_count": 4, "replica_count": 4}], "changes": [],
     "traffic": {"interval_ms": 5000, "current": {"records_in": 0.0, "bytes_in": 0.0, "records_out": 0.0, "bytes_out": 0.0}, "samples": []}
 }))]
 struct ClusterStats {
-    /// The number of topics, with the internal ones.
+    /// The number of topics, including internal topics.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     topic_count: usize,
-    /// The number of their partitions.
+    /// The total number of partitions.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     partition_count: usize,
     /// The nodes, ordered by id.
     nodes: Vec<NodeStats>,
-    /// The rates of all topics together.
+    /// The total throughput of all topics.
     traffic: TrafficHistory,
-    /// The last 100 changes that the answering node has seen since its start, the newest first.
+    /// The last 100 changes to nodes, topics and configs that the responding node has seen since it started, newest
+    /// first.
     changes: Vec<ClusterChange>,
 }
 
@@ -411,45 +415,45 @@ struct ClusterStats {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"timestamp": 1_763_709_600_000_i64, "kind": "node-down", "node_id": 3}))]
 struct ClusterChange {
-    /// When the answering node has seen it, in ms since 1970-01-01 UTC.
+    /// When the responding node saw the change, in ms since 1970-01-01 UTC.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     timestamp: i64,
     /// `node-added`, `node-online`, `node-stopping`, `node-down`, `node-drained`, `node-undrained`, `node-removed`,
     /// `topic-created`, `topic-changed`, `topic-deleted` or `config-changed`. Later versions may add kinds.
     #[schema(value_type = String)]
     kind: &'static str,
-    /// The node, for the kinds that begin with `node-`.
+    /// The node that changed. Present if `kind` begins with `node-`.
     #[schema(nullable = false, value_type = Option<u32>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     node_id: Option<u64>,
-    /// The topic, for the kinds that begin with `topic-`.
+    /// The topic that changed. Present if `kind` begins with `topic-`.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
 }
 
-/// The numbers of a node.
+/// A node's statistics.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"node_id": 1, "leader_count": 4, "replica_count": 4, "size_bytes": 104_857_600}))]
 struct NodeStats {
     /// The node's id.
     #[schema(value_type = u32)]
     node_id: u64,
-    /// The number of partitions that it leads.
+    /// The number of partitions that the node leads.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     leader_count: usize,
-    /// The number of partitions of which it has a replica.
+    /// The number of replicas on the node.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     replica_count: usize,
-    /// The size of its segments in bytes. Absent if it is unknown.
+    /// The total size of the node's segments in bytes. Absent if unknown.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     size_bytes: Option<u64>,
-    /// The free bytes on the disk of its data directory. Absent if they are unknown.
+    /// The free space on the disk that holds the node's data directory, in bytes. Absent if unknown.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_free_bytes: Option<u64>,
-    /// The size of that disk in bytes. Absent if it is unknown.
+    /// The size of the disk that holds the node's data directory, in bytes. Absent if unknown.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     disk_total_bytes: Option<u64>,

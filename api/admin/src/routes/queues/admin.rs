@@ -1,4 +1,4 @@
-//! Creating, listing, describing, changing and deleting queues, and their endpoints.
+//! Routes that create, list, describe, change and delete queues, and manage their push endpoints.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -39,19 +39,19 @@ struct ListQueuesQuery {
     page_token: Option<String>,
 }
 
-/// Some queues.
+/// A page of queues.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": []}))]
 struct QueuePage {
-    /// The queues, by name.
+    /// The queues, ordered by name.
     items: Vec<QueueDetail>,
-    /// Absent on the last page.
+    /// The token for the next page. Absent on the last page.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     next_page_token: Option<String>,
 }
 
-/// A new secret.
+/// A newly generated secret for signing a queue's webhook requests.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"signing_secret": "whsec_…"}))]
 struct SigningSecret {
@@ -61,7 +61,7 @@ struct SigningSecret {
 
 /// List queues
 ///
-/// Returns the queues that the caller may describe, with their figures.
+/// Returns the queues that the caller may describe, with their statistics.
 #[utoipa::path(
     get, path = "/v1/queues", operation_id = "listQueues", tag = "queues", params(ListQueuesQuery),
     responses((status = 200, description = "A page of queues", body = QueuePage))
@@ -84,8 +84,9 @@ async fn list_queues(state: ApiState, Query(query): Query<ListQueuesQuery>) -> R
 
 /// Create a queue
 ///
-/// Creates a queue and its dead-letter topic, unless it exists with these settings. Only the given fields are compared.
-/// The caller also needs `read` on the topics, `write` on the dead-letter topic, and `create` on that if it is missing.
+/// Creates a queue and its dead-letter topic. If the queue already exists with these settings, nothing changes; only
+/// the fields in the request are compared. The caller also needs `read` on the topics and `write` on the dead-letter
+/// topic, as well as `create` on the dead-letter topic if it does not exist yet.
 #[utoipa::path(
     put, path = "/v1/queues/{queue}", operation_id = "ensureQueue", tag = "queues", params(QueuePath),
     request_body(content = QueueSettingsRequest, content_type = "application/json"),
@@ -107,7 +108,7 @@ async fn ensure_queue(
 
 /// Describe a queue
 ///
-/// Returns its settings, its figures, the keys with the most records, and how its pushes fare.
+/// Returns the queue's settings, its statistics, the keys with the most records, and the status of its pushes.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}", operation_id = "getQueue", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The queue", body = QueueDetail))
@@ -120,7 +121,8 @@ async fn get_queue(state: ApiState, path: QueuePath, _: Query<NoParameters>) -> 
 
 /// Change a queue
 ///
-/// Changes the given settings. With `push` or `dead_letter_topic`, the queue runs with the caller's rights from now on.
+/// Changes the settings in the request. If the request sets `push` or `dead_letter_topic`, the queue runs with the
+/// caller's permissions from then on.
 #[utoipa::path(
     patch, path = "/v1/queues/{queue}", operation_id = "alterQueue", tag = "queues", params(QueuePath),
     request_body(content = QueueSettingsRequest, content_type = "application/json"),
@@ -139,7 +141,7 @@ async fn alter_queue(
 
 /// Delete a queue
 ///
-/// Deletes the queue and what it knows of its records. Its topics stay, also that of its dead letters.
+/// Deletes the queue and the delivery state of its records. Its topics, including the dead-letter topic, are kept.
 #[utoipa::path(
     delete, path = "/v1/queues/{queue}", operation_id = "deleteQueue", tag = "queues", params(QueuePath),
     responses((status = 204, description = "The queue is deleted"))
@@ -151,7 +153,7 @@ async fn delete_queue(state: ApiState, path: QueuePath, _: Query<NoParameters>) 
 
 /// Stop pushing
 ///
-/// Removes the endpoint and the secret of a queue. Workers can go on with its records.
+/// Removes a queue's push endpoint and signing secret. Workers can still receive the queue's records.
 #[utoipa::path(
     delete, path = "/v1/queues/{queue}/push", operation_id = "deletePush", tag = "queues", params(QueuePath),
     responses((status = 204, description = "The queue has no endpoint"))
@@ -161,9 +163,10 @@ async fn delete_push(state: ApiState, path: QueuePath, _: Query<NoParameters>) -
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Replace the secret of pushes
+/// Rotate the signing secret
 ///
-/// Makes a new secret. For 24 hours, each push has the signatures of both the new and the last secret.
+/// Generates a new secret for signing pushes. For 24 hours, each push is signed with both the new and the previous
+/// secret.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/push/secret", operation_id = "rotatePushSecret", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The new secret", body = SigningSecret))
@@ -178,7 +181,7 @@ async fn rotate_push_secret(state: ApiState, path: QueuePath, _: Query<NoParamet
 /// Sends one signed request of the type `tidegate.test`, without records, from this node.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/push/test", operation_id = "testPush", tag = "queues", params(QueuePath),
-    responses((status = 200, description = "What the endpoint has answered, or why it has not", body = PushResult))
+    responses((status = 200, description = "The endpoint's response, or why there was none", body = PushResult))
 )]
 async fn test_push(state: ApiState, path: QueuePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
@@ -187,7 +190,8 @@ async fn test_push(state: ApiState, path: QueuePath, _: Query<NoParameters>) -> 
     Ok(JsonBody(PushResult::from(attempt)).into_response())
 }
 
-/// The node looks up the host of an endpoint only for a caller that may set one.
+/// Validates a request to change a queue's settings. The host name of a push (webhook) URL is resolved only if the
+/// caller has permission to set that URL.
 async fn read_change(state: &ApiState, name: &GroupId, request: QueueSettingsRequest) -> Result<QueueChange, ApiError> {
     let change = request.into_change()?;
     if let Some(Some(endpoint)) = &change.push {

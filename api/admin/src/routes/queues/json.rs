@@ -1,4 +1,4 @@
-//! The settings and the figures of queues as JSON.
+//! The JSON types for the settings and statistics of queues.
 
 use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
@@ -10,50 +10,54 @@ use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{Timestamp, TopicName};
 use utoipa::ToSchema;
 
-/// The start of a key that a description shows.
+/// How many bytes of a key are shown when a queue is described.
 const KEY_BYTES_SHOWN: usize = 256;
 
-/// The settings of a queue. A new queue needs `topics`. In a change, each field that is left out stays as it is.
+/// The settings of a queue. A new queue requires `topics`. In an update, omitted fields keep their values.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["flights"], "order": "key"}))]
 pub(super) struct QueueSettingsRequest {
-    /// The topics that it reads. The open records of a topic that is taken out are skipped.
+    /// The topics that the queue reads. If a topic is removed from the list, its unfinished records are skipped.
     #[schema(nullable = false, min_items = 1, max_items = 100)]
     topics: Option<Vec<String>>,
-    /// Where it begins in the topics that are added: `earliest` or `latest`.
+    /// Where the queue starts reading newly added topics: `earliest` or `latest`.
     #[schema(value_type = Option<String>, nullable = false, default = "earliest", pattern = "^(earliest|latest)$")]
     from: Option<StartName>,
-    /// In place of `from`: at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    /// An alternative to `from`: start at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     from_timestamp: Option<i64>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`. It cannot be changed.
+    /// Deliver only records for which this CEL expression is true, such as `value.total > 100`. Cannot be changed
+    /// later.
     #[schema(nullable = false, max_length = 2000)]
     filter: Option<String>,
-    /// `none`; `key`: the records of a key one after the other; `priority`: the highest first. It cannot be changed.
+    /// The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest
+    /// priority first). Cannot be changed later.
     #[schema(value_type = Option<String>, nullable = false, default = "none", pattern = "^(none|key|priority)$")]
     order: Option<Order>,
-    /// The time that a worker has for a record, in ms.
+    /// How long a worker has to process a record before its lease expires, in ms.
     #[schema(nullable = false, minimum = 100, maximum = 43_200_000, default = 30_000)]
     lease_ms: Option<u32>,
-    /// After so many failures, a record becomes a dead letter. With -1 it is tried for ever.
+    /// The number of failed deliveries after which a record is dead-lettered. With -1, it is retried indefinitely.
     #[schema(nullable = false, minimum = -1, default = 10)]
     max_deliveries: Option<i32>,
     #[schema(value_type = BackoffRequest, required = false)]
     backoff: Option<BackoffRequest>,
-    /// What becomes of expired records: `count`, or `dead_letter`.
+    /// What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them.
     #[schema(value_type = Option<String>, nullable = false, default = "count", pattern = "^(count|dead_letter)$")]
     on_expiry: Option<OnExpiry>,
-    /// The topic for its dead letters, which is created if it is missing; by default `<queue>.dlq`. With an empty text,
-    /// dead records are only counted.
+    /// The dead-letter topic, which is created if it does not exist. The default is `<queue>.dlq`. With an empty
+    /// string, dead letters are only counted.
     #[schema(nullable = false)]
     dead_letter_topic: Option<String>,
-    /// A paused queue reads and delivers no records. Leases go on, and can be settled.
+    /// Whether the queue is paused. A paused queue neither reads nor delivers records. Existing leases keep running,
+    /// and workers can still acknowledge their records.
     #[schema(nullable = false, default = false)]
     paused: Option<bool>,
     #[schema(value_type = PushRequest, required = false)]
     push: Option<PushRequest>,
-    /// The user whose rights its dead letters and pushes need, such as `User:shop`. Another user than the caller needs
-    /// `alter` on the cluster. It is not compared with an existing queue.
+    /// The user as whom the queue writes dead letters and pushes records, such as `User:shop`. Naming a user other than
+    /// the caller requires `alter` on the cluster. This field is ignored when a create request checks whether an
+    /// existing queue has the same settings.
     #[schema(nullable = false)]
     runs_as: Option<String>,
 }
@@ -65,44 +69,46 @@ pub(super) enum StartName {
     Latest,
 }
 
-/// How long a record waits after a failure. Chance adds up to a fifth. A queue that is created with `push` has 5000, 4
-/// and 86400000 by default.
+/// How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is
+/// created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(example = json!({"first_ms": 1000, "factor": 2, "max_ms": 900_000}))]
 struct BackoffRequest {
-    /// The time after the first failure, in ms.
+    /// The delay after the first failure, in ms.
     #[schema(value_type = Option<u64>, nullable = false, minimum = 0, maximum = 2_592_000_000_i64, default = 1_000)]
     first_ms: Option<u32>,
-    /// Each further failure multiplies the time by this.
+    /// Each further failure multiplies the delay by this factor.
     #[schema(nullable = false, minimum = 1, maximum = 100, default = 2)]
     factor: Option<f64>,
-    /// The longest time, in ms.
+    /// The maximum delay, in ms.
     #[schema(value_type = Option<u64>, nullable = false, minimum = 0, maximum = 2_592_000_000_i64, default = 900_000)]
     max_ms: Option<u32>,
 }
 
-/// An endpoint to which the queue sends its records, signed as Standard Webhooks. It is always replaced as a whole, and
-/// needs `alter_configs` on the queue.
+/// An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the
+/// whole object. Setting it requires `alter_configs` on the queue.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"url": "https://example.com/hooks/orders"}))]
 struct PushRequest {
-    /// An `https` URL with a public address, or any in the cluster's `push.allowed.networks`.
+    /// An `https` URL with a public address, or any URL whose address is in the cluster's `push.allowed.networks`.
     #[schema(max_length = 2048)]
     url: String,
-    /// Maximum number of requests at a time.
+    /// Maximum number of concurrent requests to the push endpoint.
     #[schema(nullable = false, minimum = 1, maximum = 256, default = 16)]
     concurrency: Option<u32>,
-    /// Maximum number of records in a request.
+    /// Maximum number of records in one push request.
     #[schema(nullable = false, minimum = 1, maximum = 1_000, default = 1)]
     max_records: Option<u32>,
-    /// The time for one request, in ms.
+    /// The timeout for one push request, in ms.
     #[schema(nullable = false, minimum = 100, maximum = 900_000, default = 30_000)]
     timeout_ms: Option<u32>,
-    /// `json`: the records as JSON. `raw`: the value of one record as it is.
+    /// The request body: `json` sends the records as JSON, and `raw` sends one record's value unchanged.
     #[schema(value_type = Option<String>, nullable = false, default = "json", pattern = "^(json|raw)$")]
     format: Option<PushFormat>,
 }
 
+/// Parses a topic name. `pointer` is the JSON pointer of the request field, for the error.
+///
 /// # Errors
 /// 422 `validation-failed`.
 pub(super) fn read_topic(pointer: &str, name: &str) -> Result<TopicName, ApiError> {
@@ -112,10 +118,11 @@ pub(super) fn read_topic(pointer: &str, name: &str) -> Result<TopicName, ApiErro
 fn read_user(text: &str) -> Result<Principal, ApiError> {
     let user =
         text.strip_prefix("User:").and_then(|_| Principal::parse(text)).filter(|user| *user != Principal::ANY_USER);
-    user.ok_or_else(|| ApiError::invalid("/runs_as", "principal", "it must be a user, such as User:shop"))
+    user.ok_or_else(|| ApiError::invalid("/runs_as", "principal", "`runs_as` must be a user, such as User:shop"))
 }
 
-/// `None` if the request names no start. `pointer` is that of the timestamp.
+/// Returns the position from which a queue starts reading, or `None` if the request has none. `pointer` is the
+/// timestamp's JSON pointer.
 ///
 /// # Errors
 /// 422 `validation-failed`.
@@ -125,7 +132,11 @@ pub(super) fn read_start(
     pointer: &str,
 ) -> Result<Option<QueueStart>, ApiError> {
     match (name, timestamp) {
-        (Some(_), Some(_)) => Err(ApiError::invalid(pointer, "at-most-one-of", "the request names two positions")),
+        (Some(_), Some(_)) => Err(ApiError::invalid(
+            pointer,
+            "at-most-one-of",
+            "specify only one start position: earliest, latest or a timestamp",
+        )),
         (Some(StartName::Earliest), None) => Ok(Some(QueueStart::Earliest)),
         (Some(StartName::Latest), None) => Ok(Some(QueueStart::Latest)),
         (None, timestamp) => Ok(timestamp.map(QueueStart::Timestamp)),
@@ -133,6 +144,8 @@ pub(super) fn read_start(
 }
 
 impl QueueSettingsRequest {
+    /// Validates the requested settings and converts them to a change of the queue.
+    ///
     /// # Errors
     /// 422 `validation-failed`.
     pub(super) fn into_change(self) -> Result<QueueChange, ApiError> {
@@ -147,7 +160,7 @@ impl QueueSettingsRequest {
                 return Err(ApiError::invalid(
                     "/max_deliveries",
                     "out-of-range",
-                    "it is at least 1, or -1 for no limit",
+                    "`max_deliveries` must be at least 1, or -1 for no limit",
                 ));
             }
             most => most.map(|most| Some(most.cast_unsigned())),
@@ -180,7 +193,7 @@ impl QueueSettingsRequest {
     }
 }
 
-/// A queue. The fields up to `push` have the meanings of its request.
+/// A queue's settings and statistics. The settings have the same meaning as in the request that creates a queue.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "name": "mail", "topics": ["orders"], "order": "none", "lease_ms": 30000, "max_deliveries": 10,
@@ -190,43 +203,44 @@ impl QueueSettingsRequest {
 pub(super) struct QueueDetail {
     /// The queue's name.
     pub(super) name: String,
-    /// The topics that it reads, without those that the caller may not describe.
+    /// The topics that the queue reads. Topics that the caller may not describe are omitted.
     topics: Vec<String>,
-    /// The expression that chooses its records.
+    /// The CEL expression that selects the queue's records.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     filter: Option<String>,
-    /// `none`, `key` or `priority`.
+    /// The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest
+    /// priority first).
     #[schema(value_type = String)]
     order: Order,
-    /// The time that a worker has for a record, in ms.
+    /// How long a worker has to process a record before its lease expires, in ms.
     lease_ms: u32,
-    /// The failures after which a record becomes a dead letter; -1 for no limit.
+    /// The number of failed deliveries after which a record is dead-lettered; -1 for no limit.
     max_deliveries: i32,
     backoff: QueueBackoff,
-    /// `count` or `dead_letter`.
+    /// What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them.
     #[schema(value_type = String)]
     on_expiry: OnExpiry,
-    /// The topic for its dead letters; empty if they are only counted.
+    /// The dead-letter topic; empty if dead letters are only counted.
     dead_letter_topic: String,
-    /// Whether it delivers nothing.
+    /// Whether delivery is paused.
     paused: bool,
     #[schema(value_type = QueuePush, required = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     push: Option<QueuePush>,
-    /// The secret that signs its pushes, in the response that has made it. It is never shown again.
+    /// The secret that signs the queue's pushes. It is returned only by the request that generated it.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) signing_secret: Option<String>,
-    /// The time of its creation, in ms since 1970-01-01 UTC.
+    /// When the queue was created, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     created_at: i64,
-    /// The user whose rights its dead letters and pushes need. Absent without accounts, and unless the caller has
-    /// `describe_configs` on the queue.
+    /// The user whose permissions apply to the queue's dead letters and pushes. Absent if authentication is disabled,
+    /// or if the caller lacks `describe_configs` on the queue.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     runs_as: Option<String>,
-    /// True if its pushes and dead letters have stopped, because the credential that set them up has ended.
+    /// True if pushes and dead-lettering have stopped because the credential that set them up is no longer valid.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     credential_ended: bool,
@@ -235,38 +249,38 @@ pub(super) struct QueueDetail {
     status: Option<QueueStatus>,
 }
 
-/// How long a record waits after a failure.
+/// How long a record waits before it is retried after a failure.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"first_ms": 1000, "factor": 2.0, "max_ms": 900_000}))]
 struct QueueBackoff {
-    /// The time after the first failure, in ms.
+    /// The delay after the first failure, in ms.
     #[schema(maximum = 2_592_000_000_i64)]
     first_ms: u64,
-    /// Each further failure multiplies the time by this.
+    /// Each further failure multiplies the delay by this factor.
     factor: f64,
-    /// The longest time, in ms.
+    /// The maximum delay, in ms.
     #[schema(maximum = 2_592_000_000_i64)]
     max_ms: u64,
 }
 
-/// The endpoint of a queue.
+/// The webhook endpoint to which a queue pushes its records.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"url": "https://example.com/hooks/orders", "concurrency": 16, "max_records": 1, "timeout_ms": 30000, "format": "json"}))]
 struct QueuePush {
-    /// The URL. Its path can contain a secret, so it is cut short unless the caller has `describe_configs`.
+    /// The URL. Its path can contain a secret, so it is truncated unless the caller has `describe_configs`.
     url: String,
-    /// Maximum number of requests at a time.
+    /// Maximum number of concurrent requests to the push endpoint.
     concurrency: u32,
-    /// Maximum number of records in a request.
+    /// Maximum number of records in one push request.
     max_records: u32,
-    /// The time for one request, in ms.
+    /// The timeout for one push request, in ms.
     timeout_ms: u32,
-    /// `json` or `raw`.
+    /// The body of a push request: `json` sends the records as JSON, and `raw` sends one record's value unchanged.
     #[schema(value_type = String)]
     format: PushFormat,
 }
 
-/// How far a queue is. It is absent after a change, and in a list if the coordinator has not answered.
+/// A queue's statistics. Absent in the response to an update, and in a list if the coordinator did not respond.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "unread": 0, "ready": 12, "blocked": 40, "delayed": 2, "leased": 8, "dead_lettering": 0, "dead": 1,
@@ -274,41 +288,44 @@ struct QueuePush {
     "oldest_ready_seconds": 1.5, "waiting_workers": 0, "share_consumers": 0, "stalls": []
 }))]
 struct QueueStatus {
-    /// The offsets that it has not read yet, also those that its filter will leave out.
+    /// The number of offsets that the queue has not read yet, including records that its filter will skip.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     unread: u64,
-    /// The records that a worker can get now: with the order `key`, one for each free key.
+    /// The number of records that a worker can receive now. If the queue delivers in key order, at most one record per
+    /// key is counted.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     ready: usize,
-    /// The records behind another one of their key.
+    /// The number of records that are blocked by an earlier record with the same key.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     blocked: usize,
-    /// The records that wait for their due time or their backoff.
+    /// The number of records that are waiting for their due time or their backoff.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     delayed: usize,
-    /// The records that workers have.
+    /// The number of records that are leased to workers.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     leased: usize,
-    /// The records whose dead letters are being written.
+    /// The number of records that are being copied to the dead-letter topic.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     dead_lettering: usize,
-    /// The dead letters that are neither redriven nor discarded.
+    /// The number of dead letters that have been neither redriven (sent back for delivery) nor discarded.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     dead: u64,
     totals: QueueTotals,
-    /// The age of the next ready record in seconds, by its timestamp or its due time. Absent if none is ready.
+    /// The age of the next ready record in seconds, based on its timestamp or its due time. Absent if none is ready.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_ready_seconds: Option<f64>,
-    /// The receives that wait for a record.
+    /// The number of receive requests that are waiting for a record.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     waiting_workers: usize,
-    /// The number of Kafka's share consumers.
+    /// The number of Kafka share consumers that read this queue.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     share_consumers: usize,
-    /// What has stopped. No record is dropped for it.
+    /// The problems that currently keep the queue from reading, pushing or dead-lettering records. They never cause
+    /// records to be dropped.
     stalls: Vec<QueueStall>,
-    /// In `getQueue`: the keys with the most open records. Empty unless the caller may receive records.
+    /// The record keys with the largest backlogs. Returned only by `getQueue`, and empty unless the caller may receive
+    /// records.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     longest_keys: Option<Vec<QueueKey>>,
@@ -317,95 +334,98 @@ struct QueueStatus {
     push: Option<QueuePushStatus>,
 }
 
-/// The records that have ended since the queue was created.
+/// The number of records that the queue has finished since it was created, by outcome.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"acknowledged": 5120, "dead": 1, "expired": 0, "compacted": 0, "lost": 0, "skipped": 0}))]
 struct QueueTotals {
-    /// A worker has done them.
+    /// Records that a worker acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     acknowledged: u64,
-    /// They have become dead letters.
+    /// Records that were dead-lettered.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     dead: u64,
-    /// They have expired.
+    /// Records that expired.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     expired: u64,
-    /// Compaction has removed them before their delivery.
+    /// Records that compaction removed before they were delivered.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     compacted: u64,
-    /// Their topic has deleted them before they were finished. A dead letter reports each range.
+    /// Records that were deleted from their topic before they were finished. A dead letter reports each lost range.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lost: u64,
-    /// They were open at a seek.
+    /// Records that were still awaiting delivery or acknowledgement when a seek moved the queue.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     skipped: u64,
 }
 
-/// Why a part of a queue's work has stopped.
+/// A problem that keeps a queue from reading, pushing or dead-lettering records.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"cause": "dead-letters", "detail": "dead letters cannot be written: there is no topic 'mail.dlq'"}))]
 struct QueueStall {
-    /// `limit`, `state`, `scan`, `dead-letters` or `push`.
+    /// Why the queue has stalled: `limit` (it has reached a limit), `state` (its stored state cannot be read), `scan`
+    /// (a partition cannot be read), `dead-letters` (dead letters cannot be written) or `push` (records cannot be
+    /// pushed to the endpoint).
     #[schema(value_type = String)]
     cause: &'static str,
-    /// A sentence.
+    /// A human-readable explanation.
     detail: String,
 }
 
-/// A key with open records, and the first of them.
+/// A record key with a backlog in the queue, and the delivery state of the first record in that backlog.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "key": "u1", "records": 40, "state": "delayed", "failures": 3, "error": "busy"}))]
 struct QueueKey {
     /// The topic.
     topic: String,
-    /// The start of the key. Bytes that are not UTF-8 are replaced.
+    /// The record key as text, truncated if it is long. Bytes that are not UTF-8 are replaced.
     key: String,
-    /// The number of its open records.
+    /// The number of unfinished records with this key.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: usize,
-    /// The state of the first one.
+    /// The state of the key's first record.
     #[schema(value_type = String)]
     state: tidegate_model::queues::RecordState,
-    /// How often that has failed.
+    /// How many times the key's first record has failed.
     failures: u32,
-    /// What a worker has said last.
+    /// The last error that a worker reported for the key's first record.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
 
-/// In `getQueue`: how the pushes fare. It begins anew when the queue changes, or its coordinator moves.
+/// Only in `getQueue`: the status of the queue's pushes. It is reset when the queue is changed or its coordinator
+/// moves.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"breaker_open": false, "window": 16, "attempts": []}))]
 struct QueuePushStatus {
-    /// Whether the endpoint is taken for down, so that it gets only probes.
+    /// Whether the circuit breaker is open: the endpoint is considered down and receives only probes.
     breaker_open: bool,
-    /// The number of requests that may be under way.
+    /// The current limit on concurrent requests to the push endpoint.
     window: u32,
-    /// The last 100 requests, the newest first.
+    /// The results of the last 100 push requests, newest first.
     attempts: Vec<PushResult>,
 }
 
-/// One request to an endpoint.
+/// The result of one request to a queue's push (webhook) endpoint.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"time": 1_763_709_600_000_i64, "id": "5c1e0b7a9d3f2e41-3-1042", "records": 1, "duration_ms": 12, "status": 204}))]
 pub(super) struct PushResult {
-    /// When it has begun, in ms since 1970-01-01 UTC.
+    /// When the request started, in ms since 1970-01-01 UTC.
     #[schema(value_type = i64, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     time: Timestamp,
-    /// Its `webhook-id`.
+    /// The request's `webhook-id` header.
     id: String,
-    /// The number of its records.
+    /// The number of records in the request.
     #[schema(maximum = 1_000)]
     records: usize,
-    /// How long it has taken, in ms.
+    /// How long the request took, in ms.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     duration_ms: u64,
-    /// The status of the answer.
+    /// The HTTP status of the response.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u16>,
-    /// Why there was no answer.
+    /// The error, if the push endpoint did not respond.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
@@ -418,7 +438,8 @@ impl From<PushAttempt> for PushResult {
 }
 
 impl QueueDetail {
-    /// A queue as this caller may see it.
+    /// Describes a queue. Topics that `caller` may not see are left out. Without permission to describe the queue's
+    /// configs, the push URL's path and the user that the queue runs as are hidden too.
     pub(super) fn new(caller: &Gateway, queue: &QueueDefinition, stats: Option<QueueStats>) -> Self {
         let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push } = queue.settings.clone();
         let sees_configs = caller.may(Operation::DescribeConfigs, Resource::group(queue.name.as_str()));

@@ -1,4 +1,4 @@
-//! Queues: their settings, records and dead letters.
+//! Routes that administer the settings, records and dead letters of queues.
 
 mod admin;
 mod json;

@@ -1,4 +1,4 @@
-//! The records of a queue from outside: looking at them, seeking, redriving and discarding.
+//! Routes that peek at a queue's records, seek the queue, and redrive or discard its dead letters.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -44,26 +44,26 @@ enum StateName {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct PeekQuery {
-    /// Only records in this state; without `key`, by default `ready`. `dead` are the dead letters that are neither
-    /// redriven nor discarded.
+    /// Return only records in this state. Without `key`, the default is `ready`. `dead` selects the dead letters that
+    /// have been neither redriven nor discarded.
     #[param(value_type = Option<String>, nullable = false, pattern = "^(ready|blocked|delayed|leased|dead_lettering|dead)$")]
     state: Option<StateName>,
-    /// With the order `key`: only the open records of this key, in their order. Delayed ones are left out until they
-    /// are due.
+    /// For a queue with the order `key`: return only this key's unfinished records, in order. Delayed records are
+    /// omitted until they are due.
     #[param(nullable = false)]
     key: Option<String>,
-    /// With `state=dead`: the first offset in the dead-letter topic.
+    /// With `state=dead`: the offset in the dead-letter topic at which to start.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     offset: Option<u64>,
     /// Maximum number of records. A response also ends after 4 MiB.
     #[param(nullable = false, minimum = 1, maximum = 1_000, default = 100)]
     max_records: Option<usize>,
-    /// The shape of the values, as in `fetchRecords`.
+    /// The encoding of the values, as in `fetchRecords`.
     #[param(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
     encoding: Option<ValueShape>,
 }
 
-/// Some records of a queue.
+/// The response to a peek, which shows a queue's records without leasing them.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({"records": []}))]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
@@ -72,7 +72,7 @@ struct PeekedRecords {
     records: Vec<QueuedRecord>,
 }
 
-/// The fields that a look adds to an open record.
+/// The delivery state that a peek response shows next to a record that is still in the queue.
 #[derive(Serialize)]
 struct OpenFields<'r> {
     id: &'r str,
@@ -86,7 +86,7 @@ struct OpenFields<'r> {
     due_at: Option<Timestamp>,
 }
 
-/// The fields that a look adds to a dead letter.
+/// The extra JSON fields that a peek response shows next to a dead-lettered record.
 #[derive(Serialize)]
 struct DeadFields<'r> {
     id: &'r str,
@@ -94,14 +94,14 @@ struct DeadFields<'r> {
     dead_letter_offset: Offset,
 }
 
-/// Some dead letters, by their offsets in the dead-letter topic. Without a field or a body: all that are there.
+/// Selects dead letters by their offsets in the dead-letter topic. An empty or missing body selects all of them.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(example = json!({"before_offset": 0}))]
 struct DeadLetterRequest {
-    /// All before this offset.
+    /// Select all dead letters before this offset.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     before_offset: Option<u64>,
-    /// These.
+    /// Select the dead letters at these offsets.
     #[schema(value_type = Option<Vec<DeadLetterOffset>>, nullable = false, min_items = 1, max_items = 10_000)]
     offsets: Option<Vec<u64>>,
 }
@@ -111,42 +111,43 @@ struct DeadLetterRequest {
 #[schema(maximum = 9_007_199_254_740_991_i64, example = 17)]
 struct DeadLetterOffset(#[expect(dead_code, reason = "it is a schema")] u64);
 
-/// The effect of a redrive or a discard.
+/// The response to a request that redrives (delivers again) or discards dead letters.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"count": 17}))]
 struct DeadLettersChosen {
-    /// The number of the dead letters that were neither redriven nor discarded before.
+    /// The number of dead letters affected, excluding any that had already been redriven or discarded.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     count: u64,
 }
 
-/// Where a queue goes on: exactly one of `to`, `timestamp` and `positions`.
+/// The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"to": "earliest"}))]
 struct SeekQueue {
-    /// `earliest` or `latest`.
+    /// Seek to the start (`earliest`) or the end (`latest`) of each partition.
     #[schema(value_type = Option<String>, nullable = false, pattern = "^(earliest|latest)$")]
     to: Option<StartName>,
-    /// At the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    /// Seek to the first record with at least this timestamp, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     timestamp: Option<i64>,
-    /// With `to` or `timestamp`: only in this topic.
+    /// With `to` or `timestamp`: seek only in this topic.
     #[schema(nullable = false)]
     topic: Option<String>,
-    /// In these partitions, as `getQueuePositions` returns them. Finished dead letters are discarded.
+    /// Seek to these positions, in the format that `getQueuePositions` returns. Dead letters that the positions mark as
+    /// finished are discarded.
     #[schema(nullable = false)]
     positions: Option<Vec<QueueSeekPosition>>,
 }
 
-/// The positions of a queue.
+/// A queue's progress in each partition.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"positions": [{"topic": "orders", "partition": 0, "next_offset": 1042, "open": []}]}))]
 struct QueuePositions {
-    /// One for each partition that the caller may describe, also for that of the dead letters.
+    /// One position for each partition that the caller may describe, including the dead-letter partition.
     positions: Vec<QueuePartitionPosition>,
 }
 
-/// Where a queue is in a partition.
+/// A queue's position in one partition.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "next_offset": 1042, "open": [{"start": 17, "end": 19}]}))]
 struct QueuePartitionPosition {
@@ -155,26 +156,26 @@ struct QueuePartitionPosition {
     /// The partition.
     #[schema(value_type = u32)]
     partition: PartitionIndex,
-    /// All records from this offset on are unread.
+    /// The first offset that the queue has not read yet.
     #[schema(value_type = u64, maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The earlier offsets that are not finished, ascending.
+    /// The offset ranges below `next_offset` that the queue has read but not finished processing, in ascending order.
     open: Vec<QueueOffsetRange>,
 }
 
-/// Consecutive offsets.
+/// A range of consecutive offsets.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"start": 17, "end": 19}))]
 struct QueueOffsetRange {
-    /// The first one.
+    /// The first offset of the range.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     start: u64,
-    /// The one after the last.
+    /// The end of the range, exclusive.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     end: u64,
 }
 
-/// Where a queue goes on in a partition.
+/// The position at which a queue resumes in one partition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic": "orders", "partition": 0, "next_offset": 1042, "open": [{"start": 17, "end": 19}]}))]
 struct QueueSeekPosition {
@@ -183,30 +184,30 @@ struct QueueSeekPosition {
     /// The partition.
     #[schema(value_type = u32)]
     partition: PartitionIndex,
-    /// All records from this offset on are unread.
+    /// The first offset that the queue has not read yet.
     #[schema(value_type = u64, maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The earlier offsets that are delivered too, ascending.
+    /// The offsets below `next_offset` that are also to be delivered, in ascending order.
     #[serde(default)]
     open: Vec<QueueSeekRange>,
 }
 
-/// Consecutive offsets that are delivered.
+/// A range of consecutive offsets to deliver.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"start": 17, "end": 19}))]
 struct QueueSeekRange {
-    /// The first one.
+    /// The first offset of the range.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     start: u64,
-    /// The one after the last.
+    /// The end of the range, exclusive.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     end: u64,
 }
 
-/// Look at records
+/// Peek at records
 ///
-/// Returns open records or dead letters without leasing them. The caller also needs `read` on the queue's topics, and
-/// for dead letters on their topic.
+/// Returns unfinished records or dead letters without leasing them. The caller also needs `read` on the queue's topics
+/// and, to see dead letters, on the dead-letter topic.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}/records", operation_id = "peekQueue", tag = "queues", params(QueuePath, PeekQuery),
     responses((status = 200, description = "The records", body = PeekedRecords))
@@ -225,7 +226,7 @@ async fn peek_queue(state: ApiState, path: QueuePath, Query(query): Query<PeekQu
             return respond(gateway, &Vec::from_iter(letters), format);
         }
         (Some(StateName::Dead), ..) => {
-            return Err(ApiError::malformed_parameter("key", "dead letters are not found by it"));
+            return Err(ApiError::malformed_parameter("key", "it cannot be used with state=dead"));
         }
         (.., Some(_)) => return Err(ApiError::malformed_parameter("offset", "it needs state=dead")),
         (Some(StateName::Ready), ..) => Some(RecordState::Ready),
@@ -261,12 +262,13 @@ fn respond(
 
 /// Redrive dead letters
 ///
-/// Delivers dead letters again, without failures, delay or expiry. Nothing is written to their topics, so other readers
-/// see no duplicate. Each dead letter is redriven or discarded once. The caller also needs `read` on all these topics.
+/// Delivers dead letters again, with their failure count reset and with no delay or expiry. Nothing is written to the
+/// original topics, so other readers see no duplicates. A dead letter can be redriven or discarded only once. The
+/// caller also needs `read` on the queue's topics and its dead-letter topic.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/redrive", operation_id = "redriveDeadLetters", tag = "queues", params(QueuePath),
     request_body(content = DeadLetterRequest, content_type = "application/json"),
-    responses((status = 200, description = "The choice is durable", body = DeadLettersChosen))
+    responses((status = 200, description = "The change is durable", body = DeadLettersChosen))
 )]
 async fn redrive(
     state: ApiState,
@@ -279,11 +281,12 @@ async fn redrive(
 
 /// Discard dead letters
 ///
-/// Dead letters count no more, and cannot be redriven. They stay in their topic for its retention time.
+/// Discarded dead letters are no longer counted and cannot be redriven. They stay in the dead-letter topic until
+/// retention deletes them.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/discard", operation_id = "discardDeadLetters", tag = "queues", params(QueuePath),
     request_body(content = DeadLetterRequest, content_type = "application/json"),
-    responses((status = 200, description = "The choice is durable", body = DeadLettersChosen))
+    responses((status = 200, description = "The change is durable", body = DeadLettersChosen))
 )]
 async fn discard(
     state: ApiState,
@@ -303,16 +306,22 @@ async fn choose(
     let letters = match body.value {
         DeadLetterRequest { before_offset, offsets: None } => DeadLetters::Before(before_offset),
         DeadLetterRequest { before_offset: None, offsets: Some(offsets) } => DeadLetters::At(offsets),
-        _ => return Err(ApiError::invalid("/offsets", "at-most-one-of", "give either before_offset or offsets")),
+        _ => {
+            return Err(ApiError::invalid(
+                "/offsets",
+                "at-most-one-of",
+                "give either before_offset or offsets, not both",
+            ));
+        }
     };
     let count = state.gateway()?.choose_dead_letters(&path.queue, &letters, choice).await?;
     Ok((body.ignored, JsonBody(DeadLettersChosen { count })).into_response())
 }
 
-/// Get the positions of a queue
+/// Get a queue's positions
 ///
-/// Returns which offsets the queue has not finished. With more than 10,000 ranges, the narrowest runs of finished
-/// offsets between them count as open.
+/// Returns the offsets that the queue has not finished. If there are more than 10,000 ranges, the ranges that are
+/// closest together are merged, so some finished offsets are reported as unfinished.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}/positions", operation_id = "getQueuePositions", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The positions", body = QueuePositions))
@@ -328,10 +337,11 @@ async fn get_queue_positions(state: ApiState, path: QueuePath, _: Query<NoParame
     Ok(JsonBody(QueuePositions { positions: positions.collect() }).into_response())
 }
 
-/// Move a queue
+/// Seek a queue
 ///
-/// The queue forgets its open records, also leased ones, and reads from other offsets on. Records after them are
-/// delivered again, also finished ones. The caller also needs `read` on the queue's topics.
+/// The queue drops its unfinished records, including leased records, and resumes reading at the new offsets. Records
+/// from those offsets on are delivered again, even if they were already finished. The caller also needs `read` on the
+/// queue's topics.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/seek", operation_id = "seekQueue", tag = "queues", params(QueuePath),
     request_body(content = SeekQueue, content_type = "application/json"),
@@ -348,14 +358,20 @@ async fn seek_queue(
     let target = match (read_start(to, timestamp, "/timestamp")?, topic, positions) {
         (Some(start), topic, None) => SeekTarget::Start(start, topic),
         (None, None, Some(all)) => SeekTarget::Positions(all.iter().map(read_position).collect::<Result<_, _>>()?),
-        _ => return Err(ApiError::invalid("", "exactly-one-of", "give one of to, timestamp and positions")),
+        _ => {
+            return Err(ApiError::invalid(
+                "",
+                "exactly-one-of",
+                "to seek a queue, give exactly one of `to`, `timestamp` and `positions`",
+            ));
+        }
     };
     state.gateway()?.seek_queue(&path.queue, target).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 fn read_position(given: &QueueSeekPosition) -> Result<QueuePosition, ApiError> {
-    let too_large = || ApiError::invalid("/positions", "out-of-range", "offsets lie below 2^53");
+    let too_large = || ApiError::invalid("/positions", "out-of-range", "offsets must be below 2^53");
     let offset = |number| Offset::new(number).ok_or_else(too_large);
     Ok(QueuePosition {
         partition: TopicPartition { topic: read_topic("/positions", &given.topic)?, partition: given.partition },

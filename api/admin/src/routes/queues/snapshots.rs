@@ -1,4 +1,4 @@
-//! The state of a queue for a backup, and from one.
+//! Routes that export a queue's state for a backup and import it during a restore.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -24,15 +24,15 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct ExportQuery {
-    /// The number of the part. Part 0 takes a new snapshot.
+    /// Which part of the queue's snapshot to return, counted from 0. Requesting part 0 takes a new snapshot.
     #[param(required = false, default = 0, maximum = 65_535)]
     part: u16,
-    /// For a later part, the `snapshot_id` that part 0 has returned.
+    /// The snapshot to continue exporting, as returned with part 0. Needed for every later part.
     #[param(required = false, maximum = 9_007_199_254_740_991_i64)]
     snapshot_id: u64,
 }
 
-/// One part of the state of a queue.
+/// One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per part.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"snapshot_id": 7, "part_count": 1, "sources": [], "data": "AA=="}))]
 struct QueueSnapshotPart {
@@ -42,17 +42,18 @@ struct QueueSnapshotPart {
     /// The number of parts of the snapshot.
     #[schema(value_type = u32)]
     part_count: usize,
-    /// In part 0, the partitions of the snapshot that the caller may describe.
+    /// The partitions that the snapshot covers and that the caller may describe. Listed only in the first part (part
+    /// 0).
     sources: Vec<QueueSnapshotSource>,
-    /// Opaque text for `importQueue`, of at most 512 KiB.
+    /// This part of the encoded snapshot: opaque text of at most 512 KiB, to be passed to `importQueue`.
     data: String,
 }
 
-/// A partition in the snapshot of a queue.
+/// A partition for which a queue's snapshot holds delivery state.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"index": 0, "topic": "orders", "partition": 0, "dead_letters": false, "first_unfinished_offset": 17}))]
 struct QueueSnapshotSource {
-    /// Identifies the partition in the snapshot.
+    /// The number by which the snapshot's encoded data refers to this partition.
     index: u32,
     /// The topic.
     topic: String,
@@ -61,25 +62,28 @@ struct QueueSnapshotSource {
     partition: PartitionIndex,
     /// Whether the queue writes its dead letters to this partition, or has done so earlier.
     dead_letters: bool,
-    /// The lowest offset that is open or unread. It is missing if there is none.
+    /// The lowest offset in this partition that the queue still has to read or finish processing. Absent if there is
+    /// none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     first_unfinished_offset: Option<u64>,
 }
 
-/// One part of a snapshot, and the partitions whose state it replaces.
+/// A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed
+/// partitions.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"import_id": 7, "part": 0, "sources": [], "data": "AA=="}))]
 struct ImportQueue {
-    /// A random number that is the same for all parts of one import.
+    /// Identifies the import. Choose a random number, and send it with every part of the snapshot.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     import_id: u64,
-    /// The number of the part. Send the parts in their order; a retry changes nothing.
+    /// Which part of the snapshot this is, counted from 0. Send the parts in order. Sending a part again changes
+    /// nothing.
     #[schema(maximum = 65_535)]
     part: u16,
-    /// The same for all parts. Other partitions keep their state.
+    /// The partitions whose state is replaced, which must be the same in all parts. Other partitions keep their state.
     sources: Vec<ImportQueueSource>,
-    /// As `exportQueue` has returned it.
+    /// The `data` that `exportQueue` returned for this part.
     data: String,
 }
 
@@ -87,7 +91,7 @@ struct ImportQueue {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"index": 0, "topic": "orders", "partition": 0}))]
 struct ImportQueueSource {
-    /// Its `index` in the snapshot.
+    /// The partition's `index` in the snapshot.
     index: u32,
     /// The topic.
     topic: String,
@@ -96,11 +100,11 @@ struct ImportQueueSource {
     partition: PartitionIndex,
 }
 
-/// Export the state of a queue
+/// Export a queue's state
 ///
-/// Returns a part of a snapshot with each open record, its failures and its backoff, and the dead letters that were
-/// redriven or discarded. Request each further part within 30 seconds. After 409 `snapshot-interrupted`, start again
-/// with part 0. The caller also needs `read` on the queue's topics.
+/// Returns one part of a snapshot. The snapshot contains each unfinished record's failure count and backoff, and which
+/// dead letters were redriven or discarded. Request each further part within 30 seconds. After 409
+/// `snapshot-interrupted`, start again with part 0. The caller also needs `read` on the queue's topics.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}/snapshot", operation_id = "exportQueue", tag = "queues", params(QueuePath, ExportQuery),
     responses((status = 200, description = "The part", body = QueueSnapshotPart))
@@ -125,11 +129,12 @@ async fn export_queue(
     Ok(JsonBody(part).into_response())
 }
 
-/// Import the state of a queue
+/// Import a queue's state
 ///
-/// Replaces the queue's state in some partitions with that of a snapshot. The queue must be paused, unless their topics
-/// are being restored. Records that were leased are ready again. After 409 `snapshot-interrupted`, start again with
-/// part 0 and a new `import_id`. The caller also needs `read` on the queue and its topics.
+/// Replaces the queue's state in the given partitions with the state from a snapshot. The queue must be paused, unless
+/// the topics of those partitions are being restored. Records that were leased become ready again. After 409
+/// `snapshot-interrupted`, start again with part 0 and a new `import_id`. The caller also needs `read` on the queue and
+/// its topics.
 #[utoipa::path(
     put, path = "/v1/queues/{queue}/snapshot", operation_id = "importQueue", tag = "queues", params(QueuePath),
     request_body(content = ImportQueue, content_type = "application/json"),

@@ -1,4 +1,4 @@
-//! Listing, changing and explaining ACLs.
+//! Routes that list and change ACLs, and explain why an operation is allowed or denied.
 
 use std::net::IpAddr;
 
@@ -28,7 +28,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list_acls, alter_acls)).routes(routes!(check_acl))
 }
 
-/// A rule. An operation is allowed if an ACL allows it and none denies it.
+/// An access control rule. An operation is allowed if an ACL allows it and none denies it.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "operation": "read", "resource_type": "topic", "name": "flights"}))]
 struct Acl {
@@ -37,8 +37,9 @@ struct Acl {
     /// `allow` (the default) or `deny`.
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(allow|deny)$")]
     permission: Option<Permission>,
-    /// The operation. Allowing any also allows `describe`. Groups have `read`, `delete` and `describe`; the cluster has
-    /// `alter`, `describe` and the two for configs; transactional ids have `write` and `describe`.
+    /// The operation. Allowing any operation also allows `describe`. Groups support `read`, `delete` and `describe`,
+    /// and the cluster supports `alter` and `describe`; both also support `alter_configs` and `describe_configs`.
+    /// Transactional ids support `write` and `describe`.
     #[schema(value_type = String, pattern = "^(all|read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
     operation: Operation,
     /// `topic`, `group`, `transactional_id` or `cluster`.
@@ -47,7 +48,7 @@ struct Acl {
     /// `literal` (the default) or `prefixed`.
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(literal|prefixed)$")]
     pattern_type: Option<PatternType>,
-    /// The name or the prefix. The literal `*` means all. The cluster needs none.
+    /// The resource name or prefix. The literal `*` matches all names. Not required for the cluster.
     #[schema(nullable = false, max_length = 255)]
     name: Option<String>,
     /// The IP address from which the client connects, or `*` (the default) for all.
@@ -56,16 +57,20 @@ struct Acl {
 }
 
 fn read_host(host: Option<&str>, pointer: &str) -> Result<Option<IpAddr>, ApiError> {
-    let wrong = |_| ApiError::invalid(format!("{pointer}/host"), "host", "a host is an IP address or '*'");
+    let wrong = |_| ApiError::invalid(format!("{pointer}/host"), "host", "a host must be an IP address or '*'");
     host.filter(|host| *host != "*")
         .map(|host| host.parse::<IpAddr>().map(|host| host.to_canonical()).map_err(wrong))
         .transpose()
 }
 
-/// Only the cluster needs no name.
+/// Validates a resource name, which is required for every resource type except the cluster.
 fn read_name(resource_type: ResourceType, name: Option<String>, pointer: &str) -> Result<String, ApiError> {
     name.or_else(|| (resource_type == ResourceType::Cluster).then(|| ANY_NAME.to_owned())).ok_or_else(|| {
-        ApiError::invalid(format!("{pointer}/name"), "required", "this resource needs a name, or '*' for all")
+        ApiError::invalid(
+            format!("{pointer}/name"),
+            "required",
+            "this resource needs a name; set `name`, or use '*' for all names",
+        )
     })
 }
 
@@ -102,9 +107,9 @@ struct AclDetail {
     /// `literal` or `prefixed`.
     #[schema(value_type = String)]
     pattern_type: PatternType,
-    /// The name, the prefix, or `*`.
+    /// The resource name or name prefix that the ACL applies to, or `*` for all names.
     name: String,
-    /// An IP address, or `*`.
+    /// The client IP address that the ACL applies to, or `*` for all.
     host: String,
 }
 
@@ -122,7 +127,7 @@ impl From<&security::Acl> for AclDetail {
     }
 }
 
-/// The ACLs of a common role.
+/// A predefined set of ACLs (a template) for a common kind of client, such as a producer, applied to one principal.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"template": "consumer", "principal": "User:alice", "topic": {"name": "flights"}, "group": {"prefix": "alice-"}}))]
 struct Grant {
@@ -130,13 +135,13 @@ struct Grant {
     /// manages the cluster and all topics and groups, but reads and writes no records.
     #[schema(value_type = String, pattern = "^(producer|consumer|browser_tail|operator)$")]
     template: Template,
-    /// As in an ACL.
+    /// `User:NAME`, `Group:NAME`, or `User:*` for every user.
     principal: String,
     #[schema(value_type = NameOrPrefix, required = false)]
     topic: Option<NameOrPrefix>,
     #[schema(value_type = NameOrPrefix, required = false)]
     group: Option<NameOrPrefix>,
-    /// As in an ACL.
+    /// The IP address from which the client connects, or `*` (the default) for all.
     #[schema(nullable = false)]
     host: Option<String>,
 }
@@ -153,12 +158,16 @@ impl Grant {
             let is_needed =
                 self.template != Template::Operator && permissions.iter().any(|(own, _)| *own == resource_type);
             match (given.map(|it| it.read(&pointer, resource_type == ResourceType::Topic)).transpose()?, is_needed) {
-                (None, true) => Err(ApiError::invalid(pointer, "required", format!("this template needs a {field}"))),
-                (Some(_), false) => {
-                    Err(ApiError::invalid(pointer, "not-allowed", format!("this template takes no {field}")))
+                (None, true) => {
+                    Err(ApiError::invalid(pointer, "required", format!("this ACL template needs a {field}")))
                 }
+                (Some(_), false) => Err(ApiError::invalid(
+                    pointer,
+                    "not-allowed",
+                    format!("this ACL template takes no {field}; remove the field"),
+                )),
                 (Some(it), _) if it.text() == ANY_NAME => {
-                    Err(ApiError::invalid(pointer, "pattern", "the empty prefix means all names"))
+                    Err(ApiError::invalid(pointer, "pattern", "to match all names, use an empty prefix, not '*'"))
                 }
                 (Some(NamePattern::Name(name)), _) => Ok((PatternType::Literal, name)),
                 (Some(NamePattern::Prefix(prefix)), _) if !prefix.is_empty() => Ok((PatternType::Prefixed, prefix)),
@@ -247,7 +256,7 @@ async fn list_acls(state: ApiState, Query(query): Query<ListAclsQuery>) -> Resul
     Ok(JsonBody(AclPage { items: acls.into_iter().map(AclDetail::from).collect(), next_page_token }))
 }
 
-/// Changes of ACLs, at most 1,000 in all.
+/// Changes to ACLs, at most 1,000 in total.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"grant": [{"template": "producer", "principal": "User:alice", "topic": {"name": "flights"}}]}))]
 struct AlterAcls {
@@ -255,41 +264,41 @@ struct AlterAcls {
     #[schema(max_items = 1000)]
     #[serde(default)]
     add: Vec<Acl>,
-    /// ACLs to remove. All their fields must be equal.
+    /// ACLs to remove. An ACL is removed only if all its fields match.
     #[schema(max_items = 1000)]
     #[serde(default)]
     remove: Vec<Acl>,
-    /// Templates whose ACLs are added.
+    /// Predefined sets of ACLs (templates) to add.
     #[schema(max_items = 1000)]
     #[serde(default)]
     grant: Vec<Grant>,
-    /// Templates whose ACLs are removed.
+    /// Predefined sets of ACLs (templates) to remove.
     #[schema(max_items = 1000)]
     #[serde(default)]
     revoke: Vec<Grant>,
 }
 
-/// What has changed.
+/// The ACLs that a request changed.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"added": [], "removed": []}))]
 struct AclChanges {
-    /// The ACLs that did not exist before.
+    /// The ACLs that were added, excluding any that already existed.
     added: Vec<AclDetail>,
-    /// The ACLs that existed before.
+    /// The ACLs that existed and were removed.
     removed: Vec<AclDetail>,
 }
 
 /// Add and remove ACLs
 ///
-/// Makes all changes or none; removals come first. The request can be repeated. Subscriptions that lose their right
-/// end.
+/// Applies all changes atomically, removals first. The request is safe to retry. Subscriptions that lose their
+/// permission are closed.
 #[utoipa::path(
     patch, path = "/v1/security/acls", operation_id = "alterAcls", tag = "security", request_body = AlterAcls,
-    responses((status = 200, description = "What has changed", body = AclChanges))
+    responses((status = 200, description = "The ACLs that changed", body = AclChanges))
 )]
 async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcls>) -> Result<Response, ApiError> {
     let AlterAcls { add, remove, grant, revoke } = body.value;
-    let too_many = || ApiError::invalid("", "too-many", format!("a request changes at most {CHANGES_MAX} ACLs"));
+    let too_many = || ApiError::invalid("", "too-many", format!("a request can change at most {CHANGES_MAX} ACLs"));
     let mut room = CHANGES_MAX;
     let mut read = |(field, acls): (&str, Vec<Acl>), (template_field, grants): (&str, Vec<Grant>)| {
         let acls = acls.into_iter().enumerate().map(|(n, acl)| acl.read(&format!("/{field}/{n}")).map(|acl| vec![acl]));
@@ -313,22 +322,23 @@ async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcl
     Ok((body.ignored, JsonBody(changes)).into_response())
 }
 
-/// A question about a right.
+/// A permission to check.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "operation": "read", "resource_type": "topic", "name": "flights"}))]
 struct AclCheck {
     /// `User:NAME`.
     principal: String,
-    /// The groups that its identity provider states, as `Group:NAME`. Those of a user of the cluster are added.
+    /// The groups that the user's identity provider reports, as `Group:NAME`. If the user is stored in the cluster, its
+    /// stored groups are added.
     #[schema(nullable = false, max_items = 1000)]
     groups: Option<Vec<String>>,
-    /// Its IP address. Without one, ACLs for one address do not apply.
+    /// The client's IP address. If it is omitted, ACLs for a specific address do not apply.
     #[schema(nullable = false)]
     host: Option<String>,
-    /// As in an ACL.
+    /// The operation to check.
     #[schema(value_type = String, pattern = "^(read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
     operation: Operation,
-    /// As in an ACL.
+    /// `topic`, `group`, `transactional_id` or `cluster`.
     #[schema(value_type = String, pattern = "^(topic|group|transactional_id|cluster)$")]
     resource_type: ResourceType,
     /// The name of the topic, the group or the transactional id.
@@ -342,20 +352,20 @@ struct AclCheck {
     "allowed": false, "reason": "no_acl", "detail": "no ACL allows User:alice 'read' on topic 'flights'", "acls": []
 }))]
 struct AclDecision {
-    /// Whether it is allowed.
+    /// Whether the operation is allowed.
     allowed: bool,
-    /// `super_user`, `allowed`, `denied`, `no_acl` or `internal_topic`.
+    /// Why the operation is allowed or denied: `super_user`, `allowed`, `denied`, `no_acl` or `internal_topic`.
     reason: &'static str,
-    /// The reason as a sentence.
+    /// A human-readable explanation of `reason`.
     detail: String,
-    /// The ACLs that deny it, else those that allow it.
+    /// The ACLs that deny the operation or, if there are none, the ACLs that allow it.
     acls: Vec<AclDetail>,
 }
 
-/// Check a right
+/// Check a permission
 ///
-/// Says whether the ACLs allow a principal an operation, and which ACLs decide that. The scope of a token can allow
-/// less.
+/// Reports whether the ACLs allow a principal to perform an operation, and which ACLs decide that. A token's scope can
+/// restrict access further.
 #[utoipa::path(
     post, path = "/v1/security/acls/check", operation_id = "checkAcl", tag = "security", request_body = AclCheck,
     responses((status = 200, description = "The answer", body = AclDecision))
@@ -363,7 +373,7 @@ struct AclDecision {
 async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclCheck>) -> Result<Response, ApiError> {
     let AclCheck { principal, groups, host, operation, resource_type, name } = body.value;
     if operation == Operation::All {
-        return Err(ApiError::invalid("/operation", "operation", "a question is about one operation"));
+        return Err(ApiError::invalid("/operation", "operation", "specify a single operation to check, not `all`"));
     }
     require_range("/groups", groups.as_ref().map_or(0, Vec::len), 0, 1_000)?;
     let groups = groups.iter().flatten().map(|group| read_principal(group, "/groups")).collect::<Result<_, _>>()?;

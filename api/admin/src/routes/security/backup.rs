@@ -1,4 +1,4 @@
-//! The accounts for a backup, and their restore.
+//! Routes that export the accounts for a backup and import them during a restore.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -16,34 +16,36 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
-/// The entries of one request are one entry of the metadata log.
+/// Maximum size of the account data in one import request. It is limited because the whole request is written as one
+/// entry of the metadata log.
 const PART_BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(export_accounts)).routes(routes!(import_accounts))
 }
 
-/// All accounts at one moment.
+/// A consistent snapshot of all accounts (users, keys, tokens, ACLs and quotas), for a backup.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"export_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "entries": []}))]
 struct AccountExport {
-    /// A new id for these entries.
+    /// A unique id for this export.
     export_id: Uuid,
-    /// Users, keys, tokens, ACLs and quotas, as opaque texts. They have the hashes of passwords: store them encrypted.
+    /// Users, keys, tokens, ACLs and quotas, as opaque strings. They contain password hashes, so store them encrypted.
     entries: Vec<String>,
 }
 
-/// Consecutive entries of an export.
+/// A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive range
+/// of them.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"export_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "first": 0, "last": true, "entries": []}))]
 struct AccountImport {
-    /// The id of the export.
+    /// The `export_id` of the account export that is being imported.
     export_id: Uuid,
-    /// The number of entries before these.
+    /// The position of this request's first account entry in the export's `entries`, counted from 0.
     first: u32,
-    /// Whether no entry follows.
+    /// Whether this request carries the last entries of the account export.
     last: bool,
-    /// The entries in their order, at most 1 MiB.
+    /// The exported account entries (users, keys, tokens, ACLs and quotas) in their original order, at most 1 MiB.
     entries: Vec<String>,
 }
 
@@ -79,14 +81,14 @@ fn encode(accounts: &Accounts, permit: &mut Permit) -> Result<Vec<u8>, ApiError>
 
 /// Import accounts
 ///
-/// Adds entries of an export to the accounts. Send all entries in their order, in one request or in several. A cluster
-/// takes each entry once, so a request can be repeated safely. After a whole export it takes no other: 422 with the
-/// rule `imported-before`. If another user has the name of one in the export, other than `admin`, the response is 409
-/// `cluster-change-refused`.
+/// Adds the entries of an export to the accounts. Send all entries in order, in one request or in several. The cluster
+/// applies each entry only once, so a request is safe to retry. Once it has imported a complete export, the cluster
+/// rejects any other export with 422 and the rule `imported-before`. If a different user already has the name of a user
+/// in the export (except `admin`), the response is 409 `cluster-change-refused`.
 #[utoipa::path(
     post, path = "/v1/security/import", operation_id = "importAccounts", tag = "security",
     request_body(content = AccountImport, content_type = "application/json"),
-    responses((status = 204, description = "The cluster has taken the entries"))
+    responses((status = 204, description = "The entries were imported"))
 )]
 async fn import_accounts(
     state: ApiState,
@@ -98,12 +100,20 @@ async fn import_accounts(
         return Err(ApiError::invalid(
             "/entries",
             "too-long",
-            format!("the entries of a request have at most {PART_BYTES_MAX} bytes"),
+            format!(
+                "cannot import the accounts: the entries exceed {PART_BYTES_MAX} bytes; split them over \
+                 several requests"
+            ),
         ));
     }
 
-    let unreadable =
-        |index| ApiError::invalid(format!("/entries/{index}"), "invalid-entry", "it is damaged, or of a later version");
+    let unreadable = |index| {
+        ApiError::invalid(
+            format!("/entries/{index}"),
+            "invalid-entry",
+            "cannot import this account entry: it is damaged or from a newer node",
+        )
+    };
     let entries =
         entries.iter().enumerate().map(|(index, text)| serde_json::from_str(text).map_err(|_| unreadable(index)));
     let part = ImportPart { export_id, first, is_last: last, entries: entries.collect::<Result<_, _>>()? };

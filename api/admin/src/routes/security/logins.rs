@@ -1,4 +1,4 @@
-//! The addresses that have sent wrong passwords.
+//! The route that lists the client addresses with recent failed logins.
 
 use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
@@ -23,18 +23,18 @@ struct FailedLoginsQuery {
     limit: Option<u32>,
 }
 
-/// The wrong passwords from one address.
+/// The failed logins from one address.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"address": "192.0.2.7", "failures": 10, "throttled": true, "users": ["alice"]}))]
 struct FailedLoginsItem {
     /// An IPv4 address, or an IPv6 network such as `2001:db8::/64`.
     address: String,
-    /// The wrong passwords that still count, and those that wait for their check. For each name, one is forgotten in
-    /// six seconds.
+    /// The number of recent failed logins, plus the attempts that are waiting to be checked. For each user name, the
+    /// count decreases by one every six seconds.
     failures: u32,
-    /// Whether it gets 429 now for some name.
+    /// Whether logins from this address currently get 429 for at least one user name.
     throttled: bool,
-    /// The users that it has tried. Names of no user are left out, because they may be passwords.
+    /// The user names tried from this address. Names that match no user are omitted, because they may be passwords.
     users: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ impl From<FailedLogins> for FailedLoginsItem {
     }
 }
 
-/// Addresses with wrong passwords.
+/// The addresses with recent failed logins.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": []}))]
 struct FailedLoginsList {
@@ -63,8 +63,8 @@ struct FailedLoginsList {
 
 /// List failed logins
 ///
-/// Returns the addresses whose wrong passwords still count on the node that answers. Each node counts for itself, for a
-/// minute at most.
+/// Returns the addresses that recently sent wrong passwords to the responding node. Each node keeps its own counts, for
+/// at most a minute.
 #[utoipa::path(
     get, path = "/v1/security/failed-logins", operation_id = "listFailedLogins", tag = "security", params(FailedLoginsQuery),
     responses((status = 200, description = "The addresses", body = FailedLoginsList))

@@ -1,4 +1,4 @@
-//! The routes of users, tokens, ACLs and quotas.
+//! Routes that administer users, tokens, ACLs and quotas.
 
 mod acls;
 mod backup;

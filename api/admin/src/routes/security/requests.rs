@@ -1,4 +1,4 @@
-//! The JSON of tokens, scopes and rates in requests, and what the routes of accounts share.
+//! The JSON request types for tokens, scopes and rate limits, and validation that the security routes share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -19,14 +19,14 @@ const RULE_CHARACTERS_MAX: usize = 255;
 const LABEL_CHARACTERS_MAX: usize = 128;
 const NUMBER_MAX: u64 = Offset::MAX.get();
 
-/// One name, or all names with a prefix. Exactly one field is given. No character has a special meaning.
+/// Matches one name, or all names with a prefix. Specify exactly one field. There are no wildcard characters.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"prefix": "chat."}))]
 pub(super) struct NameOrPrefix {
-    /// This name.
+    /// Matches exactly this name.
     #[schema(nullable = false, max_length = 255)]
     name: Option<String>,
-    /// All names that begin with this text. The empty text means all names.
+    /// Matches all names that start with this prefix. An empty prefix matches all names.
     #[schema(nullable = false, max_length = 255)]
     prefix: Option<String>,
 }
@@ -43,7 +43,7 @@ impl NameOrPrefix {
     }
 }
 
-/// Checks a name or a prefix. One that no topic or group can have would silently match nothing.
+/// Rejects a name or prefix that no topic or group can have, because it would silently match nothing.
 pub(super) fn check_name(text: &str, pointer: &str, is_topic: bool) -> Result<(), ApiError> {
     let checked = match is_topic {
         true => TopicName::new(text).map(drop).map_err(|error| ("topic-name", error.to_string())),
@@ -55,29 +55,29 @@ pub(super) fn check_name(text: &str, pointer: &str, is_topic: bool) -> Result<()
 /// Reads `User:NAME` or `Group:NAME`.
 pub(super) fn read_principal(text: &str, pointer: &str) -> Result<Principal, ApiError> {
     Principal::parse(text)
-        .ok_or_else(|| ApiError::invalid(pointer, "principal", "a principal is User:NAME, Group:NAME or User:*"))
+        .ok_or_else(|| ApiError::invalid(pointer, "principal", "a principal must be User:NAME, Group:NAME or User:*"))
 }
 
-/// What a token is limited to. It may do only what the ACLs of its principal allow as well.
+/// Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"actions": ["read"], "topics": [{"name": "flights"}]}))]
 pub(super) struct TokenScope {
-    /// Operations, as in ACLs. Each implies `describe`.
+    /// The ACL operations that the token may perform. Each one also allows `describe`.
     #[schema(value_type = Vec<String>, min_items = 1, max_items = 9)]
     actions: Vec<Operation>,
-    /// The topics; by default none.
+    /// The topics that the token may access; by default none.
     #[schema(required = false, max_items = 32)]
     #[serde(default)]
     topics: Vec<NameOrPrefix>,
-    /// The groups; by default none.
+    /// The consumer groups that the token may access; by default none.
     #[schema(required = false, max_items = 32)]
     #[serde(default)]
     groups: Vec<NameOrPrefix>,
-    /// The transactional ids; by default none.
+    /// The transactional ids that the token may use; by default none.
     #[schema(required = false, max_items = 32)]
     #[serde(default)]
     transactional_ids: Vec<NameOrPrefix>,
-    /// Whether the actions apply to the cluster.
+    /// Whether the token may also perform its `actions` on the cluster resource.
     #[schema(required = false)]
     #[serde(default)]
     cluster: bool,
@@ -88,18 +88,19 @@ pub(super) struct TokenScope {
     filter: Option<String>,
 }
 
-/// What each record that a token writes must have.
+/// Constraints on every record that a token writes.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"key": "ann", "headers": {"author": "ann"}}))]
 pub(super) struct TokenWrites {
-    /// The key. A record without a key gets it; one with another key is refused.
+    /// The key that every record written with the token must have. A record without a key is given this key; a record
+    /// with a different key is rejected.
     #[schema(nullable = false, max_length = 255)]
     key: Option<String>,
-    /// In place of `key`: the text with which each key begins.
+    /// The required key prefix of every record written with the token. An alternative to `key`.
     #[schema(nullable = false, max_length = 255)]
     key_prefix: Option<String>,
-    /// Up to 8 headers that the node adds. A record that has one of these names, in any case, is refused. Names and
-    /// values have up to 255 characters.
+    /// Up to 8 headers that the node adds to each record. A record that already has one of these names (ignoring case)
+    /// is rejected. Names and values can have up to 255 characters.
     #[schema(required = false)]
     #[serde(default)]
     headers: BTreeMap<String, String>,
@@ -111,16 +112,16 @@ impl TokenWrites {
         let invalid = |code, detail| Err(ApiError::invalid("/scope/writes", code, detail));
         let texts = headers.iter().flat_map(|(name, value)| [name, value]).chain(&key).chain(&key_prefix);
         if texts.into_iter().any(|text| text.chars().count() > RULE_CHARACTERS_MAX) {
-            return invalid("too-long", "each text has at most 255 characters");
+            return invalid("too-long", "each string in `scope.writes` can have at most 255 characters");
         }
         require_range("/scope/writes/headers", headers.len(), 0, HEADERS_MAX)?;
         if BTreeSet::from_iter(headers.keys().map(|name| name.to_ascii_lowercase())).len() < headers.len() {
-            return invalid("duplicate", "two names of headers differ only in their case");
+            return invalid("duplicate", "two header names differ only in case in `scope.writes.headers`");
         }
 
         match (key.map(NamePattern::Name), key_prefix.map(NamePattern::Prefix)) {
-            (Some(_), Some(_)) => invalid("at-most-one-of", "give either key or key_prefix"),
-            (None, None) if headers.is_empty() => invalid("empty", "give key, key_prefix or headers"),
+            (Some(_), Some(_)) => invalid("at-most-one-of", "give either key or key_prefix in `scope.writes`"),
+            (None, None) if headers.is_empty() => invalid("empty", "give key, key_prefix or headers in `scope.writes`"),
             (key, prefix) => Ok(security::WriteRule { key: key.or(prefix), headers }),
         }
     }
@@ -146,31 +147,33 @@ impl TokenScope {
         compiled.map_err(|detail| ApiError::invalid("/scope/filter", "invalid-expression", detail))?;
 
         let scope = security::Scope { actions, topics, groups, transactional_ids, cluster, writes, filter };
-        // Each other operation acts on the records of all.
+        // Any other operation would also affect records outside the token's constraints.
         let is_for_records =
             |action: &Operation| matches!(action, Operation::Read | Operation::Write | Operation::Describe);
         if scope.binds_records() && !scope.actions.iter().all(is_for_records) {
-            let detail = "a scope with writes or filter has only the actions read, write and describe";
+            let detail = "a token scope with `writes` or `filter` can have only the actions read, write and describe";
             return Err(ApiError::invalid("/scope/actions", "not-allowed", detail));
         }
         Ok(scope)
     }
 }
 
-/// Limits on each node. A missing field is no limit. Each rate allows a burst of one second.
+/// Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one
+/// second.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(example = json!({"requests_per_second": 100, "in_flight": 10}))]
 pub(crate) struct Rate {
-    /// Requests in a second. A frame that produces, subscribes, joins, seeks or is part of a transaction counts.
+    /// Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part
+    /// of a transaction.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     requests_per_second: Option<u64>,
-    /// Bytes of request bodies in a second.
+    /// Bytes of request bodies per second.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     bytes_in_per_second: Option<u64>,
-    /// Bytes of response bodies in a second.
+    /// Bytes of response bodies per second.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     bytes_out_per_second: Option<u64>,
-    /// Requests, streams and sockets at a time.
+    /// Maximum number of concurrent requests, streams and sockets.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     in_flight: Option<u64>,
 }
@@ -189,14 +192,14 @@ impl Rate {
     }
 }
 
-/// A token or an API key to make.
+/// A token or an API key to create.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"expires_in_ms": 600_000, "scope": {"actions": ["read"], "topics": [{"name": "flights"}]}}))]
 pub(super) struct CreateToken {
-    /// A label for people.
+    /// A human-readable label.
     #[schema(nullable = false, max_length = 128)]
     name: Option<String>,
-    /// How long it is valid, in ms. A token has 10 minutes by default and 30 days at most, and ends no later than the
+    /// The lifetime in ms. A token lasts 10 minutes by default and 30 days at most, and expires no later than the
     /// credential that mints it. A key does not expire by default.
     #[schema(nullable = false, minimum = 1, maximum = 315_360_000_000_i64)]
     expires_in_ms: Option<u64>,
@@ -204,13 +207,13 @@ pub(super) struct CreateToken {
     scope: Option<TokenScope>,
     #[schema(value_type = Rate, required = false)]
     rate: Option<Rate>,
-    /// Whether it may mint tokens. By default it may unless it has a scope.
+    /// Whether this credential may mint tokens. The default is true unless it has a scope.
     #[schema(nullable = false)]
     can_mint: Option<bool>,
 }
 
 impl CreateToken {
-    /// `default_ms` and `max_ms` are for its lifetime.
+    /// Validates the request. `default_ms` and `max_ms` are the token's default and maximum lifetime.
     pub(super) fn read(self, default_ms: Option<u64>, max_ms: u64) -> Result<NewToken, ApiError> {
         require_range("/expires_in_ms", self.expires_in_ms.unwrap_or(1), 1, max_ms)?;
         if self
@@ -221,7 +224,7 @@ impl CreateToken {
             return Err(ApiError::invalid(
                 "/name",
                 "label",
-                "a name has at most 128 characters, and no control character",
+                "a token's name can have at most 128 characters, and no control characters",
             ));
         }
         let scope = self.scope.map(TokenScope::read).transpose()?;

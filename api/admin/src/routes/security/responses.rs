@@ -1,4 +1,4 @@
-//! The JSON of tokens, scopes and rates in responses. Unlike those of requests, their schemas allow further fields.
+//! The JSON response types for tokens, scopes and rate limits. Unlike the request types, they allow additional fields.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -8,15 +8,15 @@ use tidegate_cluster::Revoked;
 use tidegate_model::security::{self, NamePattern, Operation, Token, TokenKind, TokenSecret};
 use utoipa::ToSchema;
 
-/// One name, or all names with a prefix. Exactly one field is given. No character has a special meaning.
+/// Matches one name, or all names with a prefix. Exactly one field is present. There are no wildcard characters.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"prefix": "chat."}))]
 pub(super) struct PatternDetail {
-    /// This name.
+    /// Matches exactly this name.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    /// All names that begin with this text. The empty text means all names.
+    /// Matches all names that start with this prefix. An empty prefix matches all names.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     prefix: Option<String>,
@@ -31,26 +31,26 @@ impl From<&NamePattern> for PatternDetail {
     }
 }
 
-/// What a token is limited to. It may do only what the ACLs of its principal allow as well.
+/// Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"actions": ["read"], "topics": [{"name": "flights"}]}))]
 pub(super) struct ScopeDetail {
-    /// Operations, as in ACLs. Each implies `describe`.
+    /// The ACL operations that the token may perform. Each one also allows `describe`.
     #[schema(value_type = Vec<String>)]
     actions: Vec<Operation>,
-    /// The topics; by default none.
+    /// The topics that the token may access; by default none.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     topics: Vec<PatternDetail>,
-    /// The groups; by default none.
+    /// The consumer groups that the token may access; by default none.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     groups: Vec<PatternDetail>,
-    /// The transactional ids; by default none.
+    /// The transactional ids that the token may use; by default none.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     transactional_ids: Vec<PatternDetail>,
-    /// Whether the actions apply to the cluster.
+    /// Whether the token may also perform its `actions` on the cluster resource.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     cluster: bool,
@@ -63,19 +63,19 @@ pub(super) struct ScopeDetail {
     filter: Option<String>,
 }
 
-/// What each record that a token writes must have.
+/// Constraints on every record that a token writes.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"key": "ann", "headers": {"author": "ann"}}))]
 pub(super) struct WritesDetail {
-    /// The key.
+    /// The key that every record written with the token must have.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
-    /// The text with which each key begins.
+    /// The required key prefix of every record written with the token.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     key_prefix: Option<String>,
-    /// The headers that the node adds.
+    /// The headers that the node adds to every record written with the token.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
@@ -111,23 +111,25 @@ impl From<&security::Scope> for ScopeDetail {
     }
 }
 
-/// Limits on each node. A missing field is no limit. Each rate allows a burst of one second.
+/// Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one
+/// second.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"requests_per_second": 100, "in_flight": 10}))]
 pub(super) struct RateDetail {
-    /// Requests in a second. A frame that produces, subscribes, joins, seeks or is part of a transaction counts.
+    /// Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part
+    /// of a transaction.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     requests_per_second: Option<u64>,
-    /// Bytes of request bodies in a second.
+    /// Bytes of request bodies per second.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes_in_per_second: Option<u64>,
-    /// Bytes of response bodies in a second.
+    /// Bytes of response bodies per second.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes_out_per_second: Option<u64>,
-    /// Requests, streams and sockets at a time.
+    /// Maximum number of concurrent requests, streams and sockets.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     in_flight: Option<u64>,
@@ -151,28 +153,29 @@ impl From<&security::Rate> for RateDetail {
     "expires_at": 1_798_000_600_000_i64, "scope": {"actions": ["read"], "topics": [{"name": "flights"}]}, "can_mint": false
 }))]
 pub(super) struct TokenDetail {
-    /// Its public name.
+    /// The token's public id.
     id: String,
-    /// The secret. Only the response that makes it has this field; the cluster stores a hash.
+    /// The secret. It is returned only when the token is created, because the cluster stores only a hash.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
-    /// `key`, `token`, or `ticket` for a reusable ticket. The name of a ticket is its path.
+    /// The kind of credential: `key` (an API key), `token`, or `ticket` (a reusable credential for one URL path, which
+    /// `name` then shows).
     kind: &'static str,
-    /// Its user.
+    /// The user that the token belongs to.
     principal: String,
-    /// Its label.
+    /// A human-readable label.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    /// The id of the key or token that has minted it.
+    /// The id of the key or token that minted this token.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     parent_id: Option<String>,
-    /// The time of its creation, in ms since 1970-01-01 UTC.
+    /// When the token was created, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     created_at: i64,
-    /// Its end, in ms since 1970-01-01 UTC; absent if it has none.
+    /// When the token expires, in ms since 1970-01-01 UTC. Absent if it never expires.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<i64>,
@@ -182,7 +185,7 @@ pub(super) struct TokenDetail {
     #[schema(value_type = RateDetail, required = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     rate: Option<RateDetail>,
-    /// Whether it may mint tokens.
+    /// Whether this credential may mint tokens.
     can_mint: bool,
 }
 
@@ -208,14 +211,15 @@ impl TokenDetail {
     }
 }
 
-/// What has stopped together with a credential.
+/// The queues and transactions that were affected by revoking a credential.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"stalled_queues": ["hooks"], "aborted_transactions": []}))]
 pub(super) struct Revocation {
-    /// The queues whose pushes and dead letters wait until a caller sets `push` or `dead_letter_topic` again.
+    /// The queues that stopped pushing and dead-lettering because they used the revoked credential. To resume a queue,
+    /// set its `push` or `dead_letter_topic` again.
     stalled_queues: Vec<String>,
-    /// The transactions that were open, and are aborted. Absent if a coordinator has not answered in time; its
-    /// transactions are aborted all the same.
+    /// The open transactions that were aborted. Absent if a coordinator did not respond in time; its transactions are
+    /// still aborted.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     aborted_transactions: Option<Vec<String>>,

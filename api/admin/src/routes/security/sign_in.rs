@@ -1,4 +1,4 @@
-//! The ways in which people can sign in.
+//! The route that lists the available sign-in methods.
 
 use serde::Serialize;
 use tidegate_api::error::ApiError;
@@ -14,13 +14,14 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_sign_in_methods))
 }
 
-/// The ways to sign in, besides a token.
+/// The available sign-in methods, in addition to tokens.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"password": true, "providers": []}))]
 struct SignInMethods {
-    /// Whether any user has a password.
+    /// Whether password sign-in is available, which is the case if any user has a password.
     password: bool,
-    /// The OpenID providers that have `auth.jwt.<name>.console.client.id`.
+    /// The OpenID providers that the web console can sign in with: those for which `auth.jwt.<name>.console.client.id`
+    /// is set.
     providers: Vec<SignInProvider>,
 }
 
@@ -29,11 +30,11 @@ struct SignInMethods {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"name": "corp", "issuer": "https://id.example.org", "client_id": "console", "scope": "openid"}))]
 struct SignInProvider {
-    /// Its name in the configuration.
+    /// The provider's name in the configuration.
     name: String,
-    /// Its issuer, which is the base URL of OpenID discovery.
+    /// The provider's issuer, which is the base URL for OpenID discovery.
     issuer: String,
-    /// The id of the console at the provider.
+    /// The console's client id at the provider.
     client_id: String,
     /// The scopes to ask for, separated by spaces.
     scope: String,
@@ -50,10 +51,10 @@ impl SignInProvider {
     }
 }
 
-/// List the ways to sign in
+/// List sign-in methods
 #[utoipa::path(
     get, path = "/v1/security/sign-in", operation_id = "getSignInMethods", tag = "security",
-    responses((status = 200, description = "The ways to sign in", body = SignInMethods))
+    responses((status = 200, description = "The sign-in methods", body = SignInMethods))
 )]
 async fn get_sign_in_methods(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<SignInMethods>, ApiError> {
     let issuers = state.config().issuers.iter().flat_map(|issuers| issuers.configs());

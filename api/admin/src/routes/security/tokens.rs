@@ -1,4 +1,4 @@
-//! The caller's own credentials: who it is, its tokens, tickets and the session cookie.
+//! Routes for the caller's own identity and credentials: tokens, tickets and the session cookie.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,19 +44,20 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "groups": ["Group:ops"], "method": "password", "super_user": false}))]
 struct CallerDetail {
-    /// Its user.
+    /// The caller's principal.
     principal: String,
-    /// Its groups.
+    /// The groups that the caller belongs to.
     groups: Vec<String>,
-    /// The kind of its credential: `token`, `password`, `jwt`, `certificate`, or `none` on a node that needs none.
+    /// How the caller authenticated: `token`, `password`, `jwt`, `certificate`, or `none` if the node requires no
+    /// credentials.
     method: &'static str,
-    /// Whether no ACL applies to it. A scope still does.
+    /// Whether the caller bypasses ACLs. A token's scope still applies.
     super_user: bool,
-    /// The id of its token or key.
+    /// The id of the caller's token or key.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     token_id: Option<String>,
-    /// The end of its credential, in ms since 1970-01-01 UTC.
+    /// When the caller's credential expires, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<i64>,
@@ -96,9 +97,9 @@ pub(crate) fn created(token: &Token, secret: Option<&TokenSecret>) -> impl IntoR
 
 /// Mint a token
 ///
-/// The token belongs to the caller's principal, and can do no more than the caller: its scope must be a subset of the
-/// caller's, it ends no later, and it counts in the caller's rates too. Revoking the caller's token revokes it. Each
-/// call makes another token.
+/// The new token belongs to the caller's principal and can do no more than the caller: its scope must be a subset of
+/// the caller's, it expires no later, and its traffic also counts against the caller's rate limits. Revoking the
+/// caller's token also revokes the new token. Every request creates another token.
 #[utoipa::path(
     post, path = "/v1/security/tokens", operation_id = "createToken", tag = "security", request_body = CreateToken,
     responses((status = 201, description = "The token, with its secret", body = TokenDetail))
@@ -137,7 +138,8 @@ struct TokenPage {
 
 /// List tokens and keys
 ///
-/// Lists the caller's own, or all with `describe` on the cluster. Those that have expired are left out.
+/// Returns the caller's own tokens and keys, or those of all users if the caller has `describe` on the cluster. Expired
+/// tokens and keys are omitted.
 #[utoipa::path(
     get, path = "/v1/security/tokens", operation_id = "listTokens", tag = "security", params(ListTokensQuery),
     responses((status = 200, description = "A page of tokens", body = TokenPage))
@@ -156,8 +158,8 @@ async fn list_tokens(state: ApiState, Query(query): Query<ListTokensQuery>) -> R
 
 /// Revoke a token or a key
 ///
-/// Also revokes all tokens that it has minted, and closes their sockets and streams. A caller revokes its own tokens;
-/// an administrator revokes any.
+/// Also revokes all tokens that it has minted, and closes their sockets and streams. A caller can revoke its own
+/// tokens; an administrator can revoke any token.
 #[utoipa::path(
     delete, path = "/v1/security/tokens/{token_id}", operation_id = "revokeToken", tag = "security", params(TokenPath),
     responses((status = 200, description = "The token is revoked", body = Revocation))
@@ -170,36 +172,38 @@ async fn revoke_token(
     Ok(JsonBody(state.gateway()?.revoke_token(path.token_id).await?.into()))
 }
 
-/// A ticket to make.
+/// A request for a ticket, which is a credential that can be put in the URL of a GET request to one path.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"path": "/v1/topics/flights/stream"}))]
 struct CreateTicket {
-    /// The path of the request, as the node receives it, without a query.
+    /// The URL path for which the ticket is valid, as the node receives it and without a query string.
     #[schema(max_length = 1024, pattern = "^/[!-~]*$")]
     path: String,
-    /// Whether it opens the path any number of times, until the caller's credential ends. An `EventSource` needs that
-    /// to reconnect. The path must begin with `/v1/topics/`, and the credential must have an end.
+    /// Whether the ticket can be used any number of times until the caller's credential expires. An `EventSource` needs
+    /// this to reconnect. The path must start with `/v1/topics/`, and the credential must have an expiry time.
     #[serde(default)]
     reusable: bool,
 }
 
-/// A ticket.
+/// A credential that can be put in the URL of a GET request to one path.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"ticket": "tg_…", "expires_at": 1_798_000_030_000_i64}))]
 struct Ticket {
     /// The value for the query parameter `ticket`.
     ticket: String,
-    /// The latest time for a request, in ms since 1970-01-01 UTC.
+    /// When the ticket expires, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     expires_at: i64,
 }
 
 /// Get a ticket
 ///
-/// A ticket is the only credential for a URL. As `?ticket=…`, it stands for the caller in one GET to one path within 30
-/// seconds, on any node. The stream or socket that it opens lasts as long as the caller's credential.
+/// A ticket is the only kind of credential that is accepted in a URL. Sent as `?ticket=…` to any node within 30
+/// seconds, it authenticates one GET request to one path as the caller. The stream or socket that it opens lasts as
+/// long as the caller's credential.
 ///
-/// A `reusable` ticket works until that credential ends or is revoked. It is listed and revoked as a token is.
+/// A `reusable` ticket works until the caller's credential expires or is revoked. It can be listed and revoked like a
+/// token.
 #[utoipa::path(
     post, path = "/v1/security/tickets", operation_id = "createTicket", tag = "security", request_body = CreateTicket,
     responses((status = 201, description = "The ticket", body = Ticket))
@@ -218,15 +222,15 @@ async fn create_ticket(
         return Err(ApiError::invalid(
             "/path",
             "path",
-            "a path begins with '/', has at most 1024 visible ASCII characters, and no query",
+            "a path must start with '/', and have at most 1024 visible ASCII characters and no query",
         ));
     }
-    // With `/v1/ws`, one path would give all rights of the caller.
+    // A reusable ticket for `/v1/ws` would grant all of the caller's permissions.
     if body.value.reusable && !path.starts_with("/v1/topics/") {
         return Err(ApiError::invalid(
             "/path",
             "path",
-            "a reusable ticket is for a path below /v1/topics/; a socket presents its token in `hello`",
+            "a reusable ticket requires a path below /v1/topics/; on a WebSocket, send the token in `hello`",
         ));
     }
 
@@ -253,7 +257,8 @@ fn presented_token(state: &ApiState, headers: &HeaderMap) -> Option<TokenSecret>
     }
 }
 
-/// The header that sets the cookie for so many seconds; none on a node that needs no credentials.
+/// Returns the header that sets the session cookie with the given lifetime, or nothing if the node requires no
+/// credentials.
 fn set_cookie(
     state: &ApiState,
     client: &Client,
@@ -270,8 +275,8 @@ fn set_cookie(
 
 /// Sign in a browser
 ///
-/// Mints a token for at most 12 hours, and puts it into a cookie that scripts cannot read. The cookie counts only for
-/// pages of the node itself and of `auth.cookie.origins`.
+/// Mints a token that lasts at most 12 hours, and stores it in a cookie that scripts cannot read. The cookie is
+/// accepted only from the node's own pages and from the origins in `auth.cookie.origins`.
 #[utoipa::path(
     post, path = "/v1/security/session", operation_id = "createSession", tag = "security",
     responses((status = 201, description = "The token, without its secret", body = TokenDetail))
@@ -293,7 +298,7 @@ async fn create_session(
 /// Revokes the token in the cookie, and removes the cookie.
 #[utoipa::path(
     delete, path = "/v1/security/session", operation_id = "deleteSession", tag = "security",
-    responses((status = 204, description = "There is no session"))
+    responses((status = 204, description = "The browser is signed out"))
 )]
 async fn delete_session(
     state: ApiState,

@@ -1,4 +1,4 @@
-//! What users hold of the pools that they share, and their producer names.
+//! Routes that report each user's usage of shared resources, and that list and unbind users' producer names.
 
 use axum::http::StatusCode;
 use base64::Engine as _;
@@ -22,7 +22,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct UsageQuery {
-    /// Only what this user holds: `User:NAME`.
+    /// Return only this user's usage: `User:NAME`.
     #[param(nullable = false)]
     principal: Option<String>,
     /// Maximum number of items.
@@ -30,41 +30,41 @@ struct UsageQuery {
     limit: Option<u32>,
 }
 
-/// What one user holds of one pool.
+/// One user's usage of one resource.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "resource": "producer_names", "used": 12, "limit": 7500}))]
 struct UsageItem {
-    /// The user. `User:ANONYMOUS` has what was stored without an owner.
+    /// The user. Anything that was stored without an owner is attributed to `User:ANONYMOUS`.
     principal: String,
-    /// The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or
-    /// node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: the limits
-    /// that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`.
-    /// Later versions may add pools.
+    /// The resource, whose name ends with its unit. `producer_names` and `token_bytes` are cluster-wide. `group_bytes`
+    /// and `replicas` are reported for the coordinator or node on which the user is closest to its limit. The resources
+    /// that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`,
+    /// are reported for the responding node. Later versions may add resources.
     #[schema(value_type = String)]
     resource: &'static str,
-    /// What the user holds.
+    /// How much of the resource the user holds.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     used: usize,
-    /// What it may hold now. The limit falls when others take from the pool, so it can be below `used`.
+    /// The user's current limit. It decreases as other users consume the resource, so it can be below `used`.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     limit: usize,
 }
 
-/// What users hold.
+/// Resource usage by user.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": []}))]
 struct UsageList {
-    /// The items that are nearest to their limit, the nearest first.
+    /// One entry for each user and resource, starting with the entry that is closest to its limit.
     items: Vec<UsageItem>,
 }
 
-/// List what users hold
+/// List resource usage by user
 ///
-/// Returns each user's part of the pools that all users share. If the state of some groups cannot be read, the request
+/// Returns how much of each shared resource each user holds. If the state of some groups cannot be read, the request
 /// fails.
 #[utoipa::path(
     get, path = "/v1/security/usage", operation_id = "listUsage", tag = "security", params(UsageQuery),
-    responses((status = 200, description = "What users hold", body = UsageList))
+    responses((status = 200, description = "Resource usage by user", body = UsageList))
 )]
 async fn list_usage(state: ApiState, Query(query): Query<UsageQuery>) -> Result<JsonBody<UsageList>, ApiError> {
     let owner = query.principal.map(|text| read_principal(&text, "?principal")).transpose()?;
@@ -84,7 +84,7 @@ async fn list_usage(state: ApiState, Query(query): Query<UsageQuery>) -> Result<
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct ProducerNamesQuery {
-    /// Only the names of this user: `User:NAME`.
+    /// List only the producer names of this user: `User:NAME`.
     #[param(nullable = false)]
     principal: Option<String>,
     /// Maximum number of names in the page.
@@ -95,15 +95,16 @@ struct ProducerNamesQuery {
     page_token: Option<String>,
 }
 
-/// A name that `bindProducer` has bound.
+/// A producer name to which `bindProducer` has assigned a producer id.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "name": "meter-7", "epoch": 32768}))]
 struct ProducerName {
-    /// Its user; `User:ANONYMOUS` if it was bound without accounts.
+    /// The user that owns the producer name; `User:ANONYMOUS` if the name got its producer id while authentication was
+    /// disabled.
     principal: String,
-    /// The name.
+    /// The producer's name.
     name: String,
-    /// Its current epoch.
+    /// The producer's current epoch.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     epoch: i64,
 }
@@ -112,7 +113,7 @@ struct ProducerName {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": []}))]
 struct ProducerNamePage {
-    /// The names of this page. Those of one user are in alphabetical order.
+    /// The names in this page. Each user's names are in alphabetical order.
     items: Vec<ProducerName>,
     /// The token for the next page; absent on the last page.
     #[schema(nullable = false)]
@@ -144,18 +145,19 @@ async fn list_producer_names(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct UnbindQuery {
-    /// The user: `User:NAME`.
+    /// The user that owns the producer names: `User:NAME`.
     #[param(example = "User:alice")]
     principal: String,
-    /// The name. Without it, all names of the user are unbound.
+    /// The producer name whose assigned producer id is removed. If it is omitted, the ids of all the user's producer
+    /// names are removed.
     #[param(nullable = false, min_length = 1, max_length = 128)]
     name: Option<String>,
 }
 
 /// Unbind producer names of any user
 ///
-/// Has the effect of `unbindProducer`: a producer that still uses an assigned epoch is refused until it binds its name
-/// again.
+/// Removes the producer ids that `bindProducer` assigned to a user's producer names, as `unbindProducer` does. A
+/// producer that still uses an assigned epoch is rejected until it calls `bindProducer` again.
 #[utoipa::path(
     delete, path = "/v1/security/producers", operation_id = "unbindProducerNames", tag = "security", params(UnbindQuery),
     responses((status = 204, description = "The names have no assigned id"))
@@ -166,7 +168,7 @@ async fn unbind_producer_names(state: ApiState, Query(query): Query<UnbindQuery>
         return Err(ApiError::invalid(
             "?name",
             "producer-name",
-            "a producer's name is 1 to 128 visible ASCII characters",
+            "a producer's name must be 1 to 128 visible ASCII characters",
         ));
     }
     state.gateway()?.unbind_producers(owner, query.name.as_deref()).await?;

@@ -1,4 +1,4 @@
-//! Users, their API keys, and quotas.
+//! Routes that administer users, their API keys and their quotas.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -20,7 +20,7 @@ use super::responses::{RateDetail, TokenDetail};
 use super::tokens::created;
 
 const GROUPS_MAX: usize = 64;
-/// Ten years.
+/// The longest lifetime that can be requested for an API key: ten years.
 const KEY_LIFETIME_MAX_MS: u64 = 3_650 * 86_400_000;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -31,21 +31,22 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(list_quotas, set_quota))
 }
 
-/// A user that the cluster knows itself. Users of identity providers and of certificates need no entry.
+/// A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate need
+/// no entry.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "name": "alice", "principal": "User:alice", "groups": ["ops"], "has_password": true, "created_at": 1_798_000_000_000_i64
 }))]
 struct UserDetail {
-    /// Its name.
+    /// The user's name.
     name: String,
-    /// Its name in ACLs and quotas.
+    /// The name that identifies the user in ACLs and quotas.
     principal: String,
-    /// Its groups. In ACLs they are `Group:NAME`.
+    /// The groups that the user belongs to. ACLs refer to them as `Group:NAME`.
     groups: Vec<String>,
-    /// Whether it can sign in with a password.
+    /// Whether the user can sign in with a password.
     has_password: bool,
-    /// The time of its creation, in ms since 1970-01-01 UTC.
+    /// When the user was created, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     created_at: i64,
 }
@@ -113,22 +114,22 @@ async fn get_user(state: ApiState, path: UserPath, _: Query<NoParameters>) -> Re
     Ok(JsonBody(accounts.user(&existing(&path)?).ok_or(Error::Access(AccessError::UserNotFound))?.into()))
 }
 
-/// The settings of a user. A missing field stays as it is.
+/// A user's settings. Omitted fields keep their values.
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({"groups": ["ops"]}))]
 struct PutUser {
-    /// Its password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that the old one has minted, but no
-    /// key.
+    /// The password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that were created with the old
+    /// password. API keys stay valid.
     #[schema(nullable = false, min_length = 8, max_length = 1024, format = Password)]
     password: Option<String>,
-    /// Its groups.
+    /// The groups that the user belongs to.
     #[schema(nullable = false, max_items = 64)]
     groups: Option<Vec<String>>,
 }
 
 /// Create or change a user
 ///
-/// A new user has no rights until ACLs give it some.
+/// A new user has no permissions until ACLs grant them.
 #[utoipa::path(
     put, path = "/v1/security/users/{user}", operation_id = "putUser", tag = "security", params(UserPath), request_body = PutUser,
     responses(
@@ -142,18 +143,22 @@ async fn put_user(
     _: Query<NoParameters>,
     body: Json<PutUser>,
 ) -> Result<Response, ApiError> {
-    let detail = "a user's name is 1 to 64 letters, digits, '.', '_', '@' or '-', and not ANONYMOUS";
+    let detail = "a user's name must be 1 to 64 letters, digits, '.', '_', '@' or '-', and not ANONYMOUS";
     let principal = Principal::local_user(&path.user).ok_or_else(|| ApiError::invalid("/user", "user-name", detail))?;
     let PutUser { password, groups } = body.value;
     if password.as_ref().is_some_and(|text| !(8..=1_024).contains(&text.len()) || TokenSecret::parse(text).is_some()) {
-        return Err(ApiError::invalid("/password", "password", "a password has 8 to 1024 bytes, and is no token"));
+        return Err(ApiError::invalid(
+            "/password",
+            "password",
+            "a password must be 8 to 1024 bytes, and must not have the format of a token",
+        ));
     }
     require_range("/groups", groups.as_ref().map_or(0, Vec::len), 0, GROUPS_MAX)?;
     let wrong = || {
         ApiError::invalid(
             "/groups",
             "group-name",
-            "a group's name has 1 to 512 bytes, no control character, and is not '*'",
+            "a group's name must have 1 to 512 bytes and no control characters, and cannot be '*'",
         )
     };
     let groups =
@@ -165,8 +170,8 @@ async fn put_user(
 
 /// Delete a user
 ///
-/// Also removes its keys, tokens, ACLs, quota and producer names, so a later user with the same name inherits no
-/// rights.
+/// Also removes the user's keys, tokens, ACLs, quota and producer names, so that a later user with the same name
+/// inherits no permissions.
 #[utoipa::path(
     delete, path = "/v1/security/users/{user}", operation_id = "deleteUser", tag = "security", params(UserPath),
     responses((status = 200, description = "The user is deleted", body = Revocation))
@@ -179,9 +184,10 @@ async fn delete_user(
     Ok(JsonBody(state.gateway()?.delete_user(existing(&path)?).await?.into()))
 }
 
-/// Make an API key
+/// Create an API key
 ///
-/// The key has the rights of its user, or a part of them. Its secret is shown once. Each call makes another key.
+/// The key has its user's permissions, or a subset of them. Its secret is shown only once. Every request creates
+/// another key.
 #[utoipa::path(
     post, path = "/v1/security/users/{user}/keys", operation_id = "createKey", tag = "security", params(UserPath),
     request_body = CreateToken, responses((status = 201, description = "The key, with its secret", body = TokenDetail))
@@ -197,20 +203,20 @@ async fn create_key(
     Ok((body.ignored, created(&key, Some(&secret))).into_response())
 }
 
-/// The limits of a user, for all its credentials together.
+/// A user's rate limits, which apply to all of the user's credentials combined.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "rate": {"requests_per_second": 100}}))]
 struct Quota {
-    /// `User:NAME`, or `User:*` for each user that has no quota of its own and is no super user.
+    /// `User:NAME`, or `User:*` for the default, which applies to each user without a quota except super users.
     principal: String,
     rate: Rate,
 }
 
-/// The limits of a user.
+/// A user's quota (rate limits).
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "rate": {"requests_per_second": 100}}))]
 struct QuotaDetail {
-    /// `User:NAME`, or `User:*` for the default.
+    /// The user that the quota applies to: `User:NAME`, or `User:*` for the default quota.
     principal: String,
     rate: RateDetail,
 }
@@ -237,8 +243,8 @@ async fn list_quotas(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody
 
 /// Set a quota
 ///
-/// Replaces the quota of a principal; an empty `rate` removes it. A request beyond it gets 429 `quota-exceeded` at
-/// once. Streams and subscriptions are slowed down.
+/// Replaces a principal's quota; an empty `rate` removes it. A request that exceeds the quota is rejected immediately
+/// with 429 `quota-exceeded`. Streams and subscriptions are throttled instead.
 #[utoipa::path(
     put, path = "/v1/security/quotas", operation_id = "setQuota", tag = "security", request_body = Quota,
     responses((status = 200, description = "The quota", body = QuotaDetail))
@@ -246,7 +252,7 @@ async fn list_quotas(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody
 async fn set_quota(state: ApiState, _: Query<NoParameters>, body: Json<Quota>) -> Result<Response, ApiError> {
     let principal = read_principal(&body.value.principal, "/principal")?;
     if principal.is_group() {
-        return Err(ApiError::invalid("/principal", "principal", "only users have quotas"));
+        return Err(ApiError::invalid("/principal", "principal", "only users have quotas; use User:NAME or User:*"));
     }
     let rate = body.value.rate.read()?;
     state.gateway()?.set_quota(principal, rate).await?;

@@ -1,4 +1,4 @@
-//! The JSON of topics, in requests and responses.
+//! The JSON request and response types for topics.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use tidegate_cluster::{NewTopic, PartitionAvailability, Topic, TopicChange, Topi
 use tidegate_types::{TopicName, topic_config};
 use utoipa::{IntoParams, ToSchema};
 
-/// Reads an optional field that must not be `null`: `null` could mean the default as well as no change.
+/// Deserializes an optional field and rejects `null`, because `null` could mean either "use the default" or "no
+/// change".
 fn not_null<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
 }
@@ -37,7 +38,7 @@ pub(crate) struct CreateTopic {
     config: BTreeMap<String, String>,
 }
 
-/// The settings that the topic must have. Omitted settings are not compared.
+/// The settings with which to create the topic. If the topic already exists, it must match the settings that are given.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"partitions": 4, "replication_factor": 1, "config": {"retention.ms": "604800000"}}))]
 pub(crate) struct EnsureTopic {
@@ -73,12 +74,13 @@ pub(crate) struct AlterTopic {
     reset: Vec<String>,
 }
 
-/// How a change is carried out.
+/// Options for changing a topic.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct AlterQuery {
-    /// With `true`, the change is only checked. The response has the configs as they would be, and all else as it is.
+    /// If `true`, the change is validated but not applied. The response shows the configs as they would be after the
+    /// change, and everything else as it is now.
     #[param(required = false, default = false)]
     pub(crate) dry_run: bool,
 }
@@ -99,7 +101,7 @@ impl TryFrom<CreateTopic> for NewTopic {
 }
 
 impl EnsureTopic {
-    /// The topic with this name.
+    /// Combines these settings with `name` into a topic to create.
     pub(crate) fn named(self, name: TopicName) -> NewTopic {
         NewTopic { name, partitions: self.partitions, replication_factor: self.replication_factor, config: self.config }
     }
@@ -113,7 +115,7 @@ impl TryFrom<AlterTopic> for TopicChange {
     }
 }
 
-/// Adds the configs of `reset` to `config`, where `None` resets one.
+/// Merges the names in `reset` into `config`, where `None` means that the config is reset.
 ///
 /// # Errors
 /// 422 `validation-failed` if a config is in both.
@@ -123,7 +125,7 @@ pub(crate) fn config_change(
 ) -> Result<BTreeMap<String, Option<String>>, ApiError> {
     for (index, name) in reset.into_iter().enumerate() {
         if config.get(&name).is_some_and(Option::is_some) {
-            let detail = format!("'{name}' is set in `config` and reset in `reset`");
+            let detail = format!("'{name}' is set in `config` and reset in `reset`; remove it from one of them");
             return Err(ApiError::invalid(format!("/reset/{index}"), "contradiction", detail));
         }
         config.insert(name, None);
@@ -143,8 +145,8 @@ pub(crate) fn config_change(
 pub(crate) struct TopicDetail {
     /// The topic's name.
     name: String,
-    /// The topic's id. A topic that is deleted and created again gets a new id. A restore keeps the id, unless another
-    /// topic has it.
+    /// The topic's id. A topic that is deleted and created again gets a new id. A topic that is restored from a backup
+    /// keeps its id, unless another topic has that id.
     topic_id: uuid::Uuid,
     /// The partitions, ordered by number.
     partitions: Vec<PartitionDetail>,
@@ -154,15 +156,16 @@ pub(crate) struct TopicDetail {
     config: BTreeMap<String, ConfigValue>,
     /// Whether the topic is for Tidegate's internal use.
     internal: bool,
-    /// `true` until a restore of the topic has finished, else absent.
+    /// `true` while the topic is being restored; otherwise absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     restoring: bool,
-    /// The user in whose share the topic counts. Absent if it has none, or if the caller may not describe the cluster.
+    /// The user who owns the topic, and whose resource limits it counts against. Absent if the topic has no owner, or
+    /// if the caller may not describe the cluster.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
-    /// Faults of the topic's partitions and of the disk.
+    /// The topic's health report, which lists the current faults of its partitions and of the disk.
     health: Health,
 }
 
@@ -194,12 +197,12 @@ pub(crate) struct PartitionDetail {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,
-    /// Committed records can be read below this offset. If it is below `latest_offset`, an open transaction begins
-    /// there. Absent if `latest_offset` is absent.
+    /// The last stable offset, below which committed records can be read. If it is less than `latest_offset`, an open
+    /// transaction begins there. Absent if `latest_offset` is absent.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     last_stable_offset: Option<u64>,
-    /// The offset after the last record that can be read. Markers and aborted records do not count. Absent if
+    /// The offset after the last readable record, ignoring transaction markers and aborted records. Absent if
     /// `latest_offset` is absent.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -256,7 +259,7 @@ impl From<&TopicDescription> for TopicDetail {
     }
 }
 
-/// All configs, also those that are not set.
+/// All of a topic's configs, including those that are not set.
 fn configs(topic: &Topic, defaults: &BTreeMap<String, String>) -> BTreeMap<String, ConfigValue> {
     let one = |definition: &topic_config::ConfigDefinition| {
         let value = match (topic.overrides.get(definition.name), defaults.get(definition.name)) {
@@ -327,18 +330,23 @@ impl From<&Topic> for TopicSummary {
     }
 }
 
-/// The token of the page that begins behind the topic `last`.
+/// The token for the page that starts after the topic `last`.
 pub(crate) fn page_token(last: &str) -> String {
     URL_SAFE_NO_PAD.encode(last)
 }
 
-/// The last topic of the page that returned the token.
+/// Decodes a page token into the name of the previous page's last topic.
 ///
 /// # Errors
-/// 400 `malformed-parameter` if no page has returned it.
+/// 400 `malformed-parameter` if the token is invalid.
 pub(crate) fn read_page_token(token: &str) -> Result<String, ApiError> {
     let name = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    name.ok_or_else(|| ApiError::malformed_parameter("page_token", "it is not a token of an earlier page"))
+    name.ok_or_else(|| {
+        ApiError::malformed_parameter(
+            "page_token",
+            "it is not a token of an earlier page; pass that page's `next_page_token`",
+        )
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Creating, listing, describing, changing and deleting topics.
+//! Routes that create, list, describe, change and delete topics.
 
 pub(super) mod json;
 mod offsets;
@@ -36,12 +36,12 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Create a topic
 ///
-/// After the response, the topic accepts records.
+/// The topic accepts records as soon as this request returns.
 #[utoipa::path(
     post, path = "/v1/topics", operation_id = "createTopic", tag = "topics",
     request_body(content = CreateTopic, content_type = "application/json"),
     responses(
-        (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to that of the request"))),
+        (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to the request URL"))),
     )
 )]
 async fn create_topic(state: ApiState, _: Query<NoParameters>, body: Json<CreateTopic>) -> Result<Response, ApiError> {
@@ -82,13 +82,13 @@ async fn get_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> 
 /// Ensure a topic
 ///
 /// Creates the topic if it does not exist. If it exists with other settings, nothing is changed: the response is 409
-/// `topic-differs`, and `differences` lists them. The request can be repeated safely.
+/// `topic-differs`, and `differences` lists them. The request is safe to retry.
 #[utoipa::path(
     put, path = "/v1/topics/{topic}", operation_id = "ensureTopic", tag = "topics", params(TopicPath),
     request_body(content = EnsureTopic, content_type = "application/json"),
     responses(
         (status = 200, description = "The topic exists with the requested settings", body = TopicDetail),
-        (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to that of the request"))),
+        (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to the request URL"))),
     )
 )]
 async fn ensure_topic(
@@ -98,13 +98,13 @@ async fn ensure_topic(
     body: Json<EnsureTopic>,
 ) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
-    let answer = match gateway.ensure_topic(body.value.named(path.topic)).await? {
+    let response = match gateway.ensure_topic(body.value.named(path.topic)).await? {
         EnsureOutcome::Created(topic) => created(gateway, topic.name.as_str(), "").await?,
         EnsureOutcome::Unchanged(topic) => {
             (Extension(NothingChanged), JsonBody(described(gateway, topic.name.as_str()).await?)).into_response()
         }
     };
-    Ok((body.ignored, answer).into_response())
+    Ok((body.ignored, response).into_response())
 }
 
 /// Change a topic
@@ -147,8 +147,8 @@ async fn described(gateway: &Gateway, topic: &str) -> Result<TopicDetail, ApiErr
     Ok(TopicDetail::from(&gateway.describe_topic(topic).await?))
 }
 
-/// `folder` leads from the request's URL to those of topics. A proxy may have put a prefix before the path, so no URL
-/// begins with `/`.
+/// Builds the 201 response. `folder` is the relative path from the request URL to the topic URLs. `Location` never
+/// starts with `/`, because a proxy may have added a path prefix.
 async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Response, ApiError> {
     let mut response = (StatusCode::CREATED, JsonBody(described(gateway, topic).await?)).into_response();
     // Topic names need no escapes in paths and headers.
@@ -158,7 +158,7 @@ async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Respons
     Ok(response)
 }
 
-/// `limit` visible topics with `prefix` that come after `after`.
+/// Returns up to `limit` visible topics whose names start with `prefix` and sort after `after`.
 fn page(
     image: &MetadataImage,
     prefix: &str,

@@ -1,4 +1,4 @@
-//! `GET …/offsets`: the first and last offset of a partition, and the offset that belongs to a timestamp.
+//! `GET …/offsets`, which returns a partition's earliest and latest offset, or looks up an offset by timestamp.
 
 use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
@@ -20,9 +20,9 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct OffsetsQuery {
-    /// Look up the `earliest` offset, the `latest` (the last stable offset), or the record with the largest
-    /// timestamp (`max_timestamp`). While acknowledged records may be above the high watermark, `latest` gets 503
-    /// `leader-unavailable`. So does a lookup without a match.
+    /// Look up the `earliest` offset, the `latest` (the last stable offset), or the record with the largest timestamp
+    /// (`max_timestamp`). While acknowledged records may still be above the high watermark, `latest` and any lookup
+    /// that finds no match fail with 503 `leader-unavailable`.
     #[param(inline, nullable = false)]
     at: Option<OffsetParam>,
     /// Look up the first record with at least this timestamp, in ms since 1970-01-01 UTC.
@@ -43,14 +43,14 @@ enum OffsetParam {
 }
 
 impl OffsetsQuery {
-    /// The question, if there is one.
+    /// Returns the offset lookup that the query parameter `at` or `timestamp` requests; `None` if neither is set.
     ///
     /// # Errors
-    /// 422 `validation-failed` if there are two.
+    /// 422 `validation-failed` if both `at` and `timestamp` are set.
     fn question(&self) -> Result<Option<OffsetQuery>, ApiError> {
         match (self.at, self.timestamp) {
             (Some(_), Some(_)) => {
-                Err(ApiError::invalid("?timestamp", "at-most-one-of", "at most one of at and timestamp is given"))
+                Err(ApiError::invalid("?timestamp", "at-most-one-of", "specify at most one of at and timestamp"))
             }
             (Some(OffsetParam::Earliest), None) => Ok(Some(OffsetQuery::Earliest)),
             (Some(OffsetParam::Latest), None) => Ok(Some(OffsetQuery::Latest)),
@@ -76,7 +76,7 @@ struct PartitionOffsets {
     /// The last stable offset: no transaction is open below it.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     last_stable_offset: u64,
-    /// The offset after the last record that can be read. Markers and aborted records do not count.
+    /// The offset after the last readable record, ignoring transaction markers and aborted records.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records_end: u64,
     /// Present and true while the leader does not know the end of the partition. `latest_offset`, `last_stable_offset`
@@ -86,7 +86,8 @@ struct PartitionOffsets {
     end_unknown: Option<bool>,
     /// The partition's leader epoch.
     leader_epoch: i32,
-    /// The offset for `at` or `timestamp`. Absent without these parameters, and if no record matches.
+    /// The offset that the `at` or `timestamp` query parameter looked up. Absent if neither was given, or if no record
+    /// matches.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<u64>,
@@ -114,8 +115,9 @@ impl PartitionOffsets {
 
 /// Look up offsets
 ///
-/// Returns the earliest and latest offset of a partition. With `at` or `timestamp`, it also returns the matching
-/// offset. A leader that does not know its end answers only `at=earliest`, and a `timestamp` that it finds.
+/// Returns a partition's earliest and latest offset. With `at` or `timestamp`, it also returns the matching offset.
+/// While the leader does not yet know the end of the partition, the only lookups that succeed are `at=earliest` and a
+/// `timestamp` that matches a record.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/offsets", operation_id = "getOffsets", tag = "records",
     params(PartitionPath, OffsetsQuery),
@@ -139,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// A request asks at most one question.
+    /// A request can contain at most one lookup.
     #[test]
     fn two_questions_are_refused() {
         let both = OffsetsQuery { at: Some(OffsetParam::Latest), timestamp: Some(1) };

@@ -1,4 +1,4 @@
-//! What a backup saves of a topic besides its records, and the two ends of a restore.
+//! Routes that export a topic's history for a backup, and that start and finish a restore.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(finish_restore))
 }
 
-/// Get the history of a topic
+/// Get a topic's history
 ///
-/// Returns what a restore needs so that cursors go on. A backup saves it after the records, and gives it to
-/// `finishRestore`.
+/// Returns the information that keeps clients' cursors valid across a restore. A backup saves it after the records, and
+/// the restore passes it to `finishRestore`.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/history", operation_id = "getTopicHistory", tag = "topics", params(TopicPath),
     responses((status = 200, description = "The history", body = TopicHistory))
@@ -37,11 +37,12 @@ async fn get_topic_history(state: ApiState, path: TopicPath, _: Query<NoParamete
     Ok(JsonBody(TopicHistory::from(&saved)).into_response())
 }
 
-/// Begin to restore a topic
+/// Start restoring a topic
 ///
-/// Creates the topic if it is missing, and closes it until `finishRestore`: clients get 503 `topic-restoring`, and
-/// groups do not read it. It takes only `produceBatches` with `expected_offset`, trims, and the offsets of groups. A
-/// topic that exists keeps its settings, and closing it needs the right `delete`. The request can be repeated safely.
+/// Creates the topic if it does not exist, and closes it until `finishRestore`: clients get 503 `topic-restoring`, and
+/// groups do not read it. A closed topic accepts only `produceBatches` with `expected_offset`, trims, and commits of
+/// group offsets. An existing topic keeps its settings, and closing it requires the `delete` permission. The request is
+/// safe to retry.
 #[utoipa::path(
     put, path = "/v1/topics/{topic}/restore", operation_id = "beginRestore", tag = "topics", params(TopicPath),
     request_body(content = BeginRestore, content_type = "application/json"),
@@ -60,10 +61,11 @@ async fn begin_restore(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Finish the restore of a topic
+/// Finish restoring a topic
 ///
-/// Opens the topic for clients. Cursors of the logs in the history go on from now on. A cursor beyond the restored
-/// records gets a `gap`. Without a restore in progress, nothing is changed.
+/// Opens the restored topic to clients. From then on, the topic accepts the cursors (saved read positions) of the
+/// earlier incarnations that `history` lists. A consumer whose cursor is beyond the restored records is sent a `gap`.
+/// If no restore is in progress, nothing changes.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/restore/finish", operation_id = "finishRestore", tag = "topics", params(TopicPath),
     request_body(content = FinishRestore, content_type = "application/json"),
@@ -76,18 +78,23 @@ async fn finish_restore(
     Unaudited(body): Unaudited<FinishRestore>,
 ) -> Result<StatusCode, ApiError> {
     let history = serde_json::from_str::<TopicHistory>(&body.value.history);
-    let history = history
-        .map_err(|_| ApiError::invalid("/history", "invalid-history", "it is not the JSON text of a TopicHistory"))?;
+    let history = history.map_err(|_| {
+        ApiError::invalid(
+            "/history",
+            "invalid-history",
+            "`history` must be the JSON text that getTopicHistory returned",
+        )
+    })?;
 
     state.gateway()?.finish_restore(path.topic.as_str(), SavedHistory::from(&history)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A topic as its backup has it.
+/// A topic's settings as recorded in its backup.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topic_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "partitions": 4}))]
 struct BeginRestore {
-    /// The topic's id. The topic keeps it unless another topic has it.
+    /// The id that the topic had when it was backed up. The restored topic keeps this id unless another topic has it.
     topic_id: Uuid,
     /// Number of partitions.
     #[schema(minimum = 1, maximum = 10_000)]
@@ -101,41 +108,43 @@ struct BeginRestore {
     config: BTreeMap<String, String>,
 }
 
-/// The end of a restore.
+/// A request to finish a restore.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"history": "{\"logs\":[],\"removed\":[]}"}))]
 struct FinishRestore {
-    /// The answer of `getTopicHistory` as JSON text, with the holes of the backup added. Fields of later releases are
-    /// ignored.
+    /// The response of `getTopicHistory` as a JSON string, with the backup's missing offset ranges added to `holes`.
+    /// Fields from later releases are ignored.
     history: String,
 }
 
-/// What the records of a topic do not show of its past.
+/// The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore: the
+/// topic's leader epochs and missing offset ranges.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"logs": [], "removed": []}))]
 struct TopicHistory {
-    /// The topic's own log, then those from which it was restored.
+    /// The topic's incarnations: the current one, followed by the earlier ones from whose backups it was restored.
     #[schema(max_items = 4)]
     logs: Vec<HistoryLog>,
-    /// The partitions that lack records.
+    /// The partitions that have missing offset ranges, or from which compaction has removed tombstones.
     removed: Vec<RemovedRecords>,
 }
 
-/// The records that a topic had between its creation and its deletion.
+/// One incarnation of a topic, from its creation to its deletion.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"log_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "partitions": [{"end_offset": 1042, "epochs": []}]}))]
 struct HistoryLog {
-    /// The id in its cursors and files. It differs from `topic_id` after a restore.
+    /// Identifies this incarnation of the topic in consumers' cursors and in files. It differs from `topic_id` after a
+    /// restore.
     log_id: Uuid,
     /// The partitions, ordered by number.
     partitions: Vec<HistoryPartition>,
 }
 
-/// One partition of a log.
+/// A partition's end offset and leader epochs in one incarnation of a topic.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"end_offset": 1042, "epochs": [{"leader_epoch": 0, "end_offset": 500}]}))]
 struct HistoryPartition {
-    /// The topic has the records of this log below this offset.
+    /// The offset (exclusive) up to which the current topic has the records that this incarnation of the partition had.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     end_offset: u64,
     /// The leader epochs that have ended, ascending.
@@ -143,18 +152,19 @@ struct HistoryPartition {
     epochs: Vec<HistoryEpoch>,
 }
 
-/// The end of a leader epoch.
+/// A past leader epoch and the offset at which it ended.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"leader_epoch": 0, "end_offset": 500}))]
 struct HistoryEpoch {
     /// The epoch.
     leader_epoch: i32,
-    /// A position of this epoch, or of an earlier one, is valid up to this offset.
+    /// The offset at which the leader epoch ended. A consumer's position from this epoch or an earlier one is valid
+    /// only up to this offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     end_offset: u64,
 }
 
-/// The records that a partition lacks between its start and its end.
+/// The records that are missing between a partition's start and its end.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"partition": 0, "tombstone_horizon": 17, "holes": []}))]
 struct RemovedRecords {
@@ -163,18 +173,18 @@ struct RemovedRecords {
     /// The offset after the last tombstone that compaction has removed.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     tombstone_horizon: u64,
-    /// Records that were deleted before a backup has copied them, ascending.
+    /// Ranges of records that were deleted before a backup copied them, in ascending order.
     holes: Vec<HistoryHole>,
 }
 
-/// Offsets whose records are missing.
+/// A range of offsets whose records were deleted before a backup could copy them.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"from_offset": 100, "to_offset": 250}))]
 struct HistoryHole {
-    /// The first offset.
+    /// The first missing offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     from_offset: u64,
-    /// The offset after the last one.
+    /// The end of the range, exclusive.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     to_offset: u64,
 }

@@ -1,4 +1,4 @@
-//! Trimming: deleting the oldest records of a partition.
+//! The route that trims a partition: it deletes the oldest records by advancing the log start offset.
 
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 ///
 /// Deletes all records below an offset permanently. After the response, they can no longer be read, not even after a
 /// restart. Their disk space is freed soon after, in whole segments. An offset that is not above the earliest offset
-/// changes nothing. The request can be repeated safely.
+/// changes nothing. The request is safe to retry.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/trim", operation_id = "trimPartition", tag = "records",
     params(PartitionPath),

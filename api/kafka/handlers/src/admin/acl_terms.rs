@@ -1,4 +1,4 @@
-//! ACLs and filters in Kafka's numbers.
+//! Converts ACLs and ACL filters to and from Kafka's numeric codes.
 
 use std::net::IpAddr;
 
@@ -14,9 +14,9 @@ use super::items::Status;
 
 const CLUSTER_NAME: &str = "kafka-cluster";
 const ANY_HOST: &str = "*";
-/// In each field of a filter: all values.
+/// Kafka's wildcard code, which matches every value in any field of an ACL filter.
 const ANY: i8 = 1;
-/// As the pattern of a filter: the ACLs that apply to its name.
+/// The pattern type with which a filter selects all ACLs that apply to its resource name.
 const MATCH: i8 = 2;
 const IDEMPOTENT_WRITE: i8 = 12;
 
@@ -49,19 +49,21 @@ fn code<T: Copy + PartialEq>(terms: &[(i8, T)], term: T) -> i8 {
     terms.iter().find_map(|(code, own)| (*own == term).then_some(*code)).unwrap_or(0)
 }
 
-/// `None` is every host.
+/// Parses an ACL's host. `None` means every host.
 fn read_host(host: &str) -> Result<Option<IpAddr>, Status> {
     let address = (host != ANY_HOST).then(|| host.parse::<IpAddr>()).transpose();
-    Ok(address.map_err(|_| Status::invalid("a host is an IP address or '*'"))?.map(|address| address.to_canonical()))
+    Ok(address
+        .map_err(|_| Status::invalid("an ACL's host must be an IP address or '*'"))?
+        .map(|address| address.to_canonical()))
 }
 
 fn name_of(acl: &Acl) -> &str {
     if acl.resource_type == ResourceType::Cluster { CLUSTER_NAME } else { &acl.name }
 }
 
-/// Reads an ACL. `None` if it allows idempotent writes, which need no right of their own.
+/// Parses an ACL. Returns `None` for an ACL that allows idempotent writes, which need no separate permission.
 pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
-    let resource_type = term(RESOURCE_TYPES, given.resource_type, "type of resource")?;
+    let resource_type = term(RESOURCE_TYPES, given.resource_type, "resource type")?;
     let permission = term(PERMISSIONS, given.permission_type, "permission")?;
     if (resource_type, given.operation, permission) == (ResourceType::Cluster, IDEMPOTENT_WRITE, Permission::Allow) {
         return Ok(None);
@@ -69,14 +71,16 @@ pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
 
     let name = match (resource_type, given.resource_name.as_str()) {
         (ResourceType::Cluster, CLUSTER_NAME) => ANY_NAME,
-        (ResourceType::Cluster, _) => return Err(Status::invalid(format!("the cluster's name is {CLUSTER_NAME}"))),
+        (ResourceType::Cluster, _) => {
+            return Err(Status::invalid(format!("in an ACL, the cluster name must be {CLUSTER_NAME}")));
+        }
         (_, name) => name,
     };
     let acl = Acl {
         principal: Principal::parse(&given.principal)
-            .ok_or_else(|| Status::invalid("a principal is User:NAME, Group:NAME or User:*"))?,
+            .ok_or_else(|| Status::invalid("a principal must be User:NAME, Group:NAME or User:*"))?,
         resource_type,
-        pattern_type: term(PATTERNS, given.resource_pattern_type, "type of pattern")?,
+        pattern_type: term(PATTERNS, given.resource_pattern_type, "pattern type")?,
         name: name.to_owned(),
         operation: term(OPERATIONS, given.operation, "operation")?,
         permission,
@@ -86,7 +90,7 @@ pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
     Ok(Some(acl))
 }
 
-/// Writes an ACL as the only structure of a response that has all its fields.
+/// Converts an ACL to the only Kafka response structure that has all of its fields.
 pub(super) fn write(acl: &Acl) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl::default()
         .with_error_message(None)
@@ -103,7 +107,7 @@ pub(super) fn write(acl: &Acl) -> DeleteAclsMatchingAcl {
 pub(super) fn select<'a>(accounts: &'a Accounts, filter: &DeleteAclsFilter) -> Result<Vec<&'a Acl>, Status> {
     let codes = [filter.resource_type_filter, filter.pattern_type_filter, filter.operation, filter.permission_type];
     if codes.iter().any(|code| *code < ANY) {
-        return Err(Status::invalid("a field of the filter has the value UNKNOWN"));
+        return Err(Status::invalid("a field of the ACL filter has the value UNKNOWN"));
     }
 
     let principal = filter.principal_filter.as_deref().map(|name| Principal::parse(name).ok_or(())).transpose();

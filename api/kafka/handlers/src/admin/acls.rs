@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls.
+//! Handles `DescribeAcls`, `CreateAcls` and `DeleteAcls`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use tokio::task::yield_now;
 use super::acl_terms::{read, select, write};
 use super::items::{Status, check_count};
 
-/// The ACLs in one entry of the metadata log, and in its audit event.
+/// Maximum number of ACLs in one metadata log entry, and in its audit event.
 const ACLS_PER_CHANGE: usize = 500;
 
 pub(crate) async fn describe_acls(context: &Context, request: DescribeAclsRequest) -> DescribeAclsResponse {
@@ -104,7 +104,7 @@ fn filter_result(status: Status) -> DeleteAclsFilterResult {
 
 async fn delete(context: &Context, filters: &[DeleteAclsFilter]) -> Result<Vec<DeleteAclsFilterResult>, Status> {
     admit(&context.gateway, filters.len())?;
-    // An ACL that another node has just added must not stay.
+    // Sync first, so that an ACL that was just added through another node is deleted too.
     context.gateway.sync_metadata().await?;
     let accounts = context.gateway.describe_accounts()?;
 

@@ -1,4 +1,4 @@
-//! ElectLeaders.
+//! Handles `ElectLeaders`.
 
 use std::collections::BTreeMap;
 
@@ -38,14 +38,14 @@ pub(crate) async fn elect_leaders(context: &Context, request: ElectLeadersReques
         .with_replica_election_results(topics.collect())
 }
 
-/// Sets the codes of the partitions that exist.
+/// Runs the elections, and sets the error code of each partition that exists.
 async fn elect(context: &Context, request: &ElectLeadersRequest, codes: &mut Codes) -> Result<(), Status> {
     context.gateway.authorize(Operation::Alter, Resource::CLUSTER)?;
     check_count(codes.values().map(BTreeMap::len).sum(), "partitions")?;
     let (kind, not_available) = match request.election_type {
         0 => (RequestedElection::Preferred, ResponseError::PreferredLeaderNotAvailable),
         1 => (RequestedElection::Unclean, ResponseError::EligibleLeadersNotAvailable),
-        other => return Err(Status::invalid(format!("there is no type of election {other}"))),
+        other => return Err(Status::invalid(format!("unknown election type {other}"))),
     };
 
     let named = request.topic_partitions.is_some().then(|| existing(&context.gateway, codes));

@@ -1,4 +1,4 @@
-//! The items of a request: their number, their names, and why one is refused.
+//! Validates the items of an admin request, such as topics or ACLs, and represents the result of each item.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -12,12 +12,12 @@ use tidegate_kafka::errors;
 use tidegate_model::error::Violation;
 use tidegate_types::{NodeId, PartitionIndex};
 
-/// The most items of a request, and the most partitions that it creates. Kafka's controller has the same limit.
+/// Maximum number of items in a request, and of partitions that it creates. Kafka's controller has the same limit.
 pub(super) const ITEMS_MAX: usize = 10_000;
-/// About the memory of a config or a synonym in a response that is not encoded yet. One item has dozens.
+/// Approximate memory for one config or synonym in a response before encoding. One described resource has dozens.
 pub(super) const CONFIG_BYTES: usize = 192;
 
-/// The error code and the message of an item. The default is a success.
+/// The error code and message for one item of an admin request, such as a topic. The default means success.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Status {
     pub(super) code: i16,
@@ -42,7 +42,7 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let special = match &error {
             Error::Invalid(violations) => violations.first().map(error_of),
-            // Clients then repeat the request, perhaps on another node.
+            // This code makes clients retry, possibly on another node.
             Error::NoController | Error::Draining => Some(ResponseError::NotController),
             _ => None,
         };
@@ -64,16 +64,19 @@ fn error_of(violation: &Violation) -> ResponseError {
     }
 }
 
+/// Limits the number of items, such as topics, in one admin request.
+///
 /// # Errors
 /// POLICY_VIOLATION for more than [`ITEMS_MAX`].
 pub(super) fn check_count(count: usize, what: &str) -> Result<(), Status> {
     if count <= ITEMS_MAX {
         return Ok(());
     }
-    Err(Status::new(ResponseError::PolicyViolation, format!("a request has at most {ITEMS_MAX} {what}")))
+    Err(Status::new(ResponseError::PolicyViolation, format!("a request can have at most {ITEMS_MAX} {what}")))
 }
 
-/// The first item with each key, in their order. An item is refused if its key is repeated, or if there are too many.
+/// Deduplicates the items of an admin request by key, keeping their order. An item is paired with an error if its key
+/// occurs twice or if the request has too many items.
 pub(super) fn distinct<'i, T, K: Eq + Hash>(
     items: &'i [T],
     key: impl Fn(&'i T) -> K,
@@ -84,11 +87,13 @@ pub(super) fn distinct<'i, T, K: Eq + Hash>(
     }
 
     let counted = check_count(items.len(), "items");
-    let repeated = Err(Status::invalid("the request names this item twice"));
+    let repeated = Err(Status::invalid("the request names this item twice; list it only once"));
     let first = |item| Some((item, if is_repeated.remove(&key(item))? { repeated.clone() } else { counted.clone() }));
     items.iter().filter_map(first).collect()
 }
 
+/// Converts Kafka broker ids to node ids.
+///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT for a negative id.
 pub(super) fn node_ids(brokers: &[BrokerId]) -> Result<Vec<NodeId>, Status> {
@@ -96,6 +101,8 @@ pub(super) fn node_ids(brokers: &[BrokerId]) -> Result<Vec<NodeId>, Status> {
     ids.map_err(|_| Status::new(ResponseError::InvalidReplicaAssignment, "the id of a node cannot be negative"))
 }
 
+/// Looks up a partition in the metadata.
+///
 /// # Errors
 /// UNKNOWN_TOPIC_OR_PARTITION.
 pub(super) fn find_partition<'i>(

@@ -1,4 +1,4 @@
-//! The requests of administration. Each item of a request has its own result.
+//! Handles Kafka's admin requests. Each item of a request has its own result.
 
 mod acl_terms;
 mod acls;

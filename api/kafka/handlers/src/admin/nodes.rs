@@ -1,4 +1,4 @@
-//! DescribeLogDirs, AlterReplicaLogDirs and DescribeQuorum.
+//! Handles `DescribeLogDirs`, `AlterReplicaLogDirs` and `DescribeQuorum`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +58,8 @@ pub(crate) async fn describe_log_dirs(context: &Context, request: DescribeLogDir
     DescribeLogDirsResponse::default().with_results(vec![result])
 }
 
-/// A node has one directory, so nothing moves. The rollback plans of Kafka's tool for reassignments name the directory.
+/// Handles `AlterReplicaLogDirs` without moving any replica, because a node has only one log directory. The request is
+/// supported because the rollback plans of Kafka's reassignment tool name the directory.
 pub(crate) async fn alter_replica_log_dirs(
     context: &Context,
     request: AlterReplicaLogDirsRequest,

@@ -1,4 +1,5 @@
-//! AlterPartitionReassignments and ListPartitionReassignments. The moves of one request are one reassignment.
+//! Handles `AlterPartitionReassignments` and `ListPartitionReassignments`. The moves of one request form one
+//! reassignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ use crate::cluster::broker_ids;
 
 const OPERATION: &str = "AlterPartitionReassignments";
 
-/// What a request does with one partition. A move in progress is cancelled before another one begins.
+/// The reassignment change requested for one partition. A move in progress is cancelled before a new one starts.
 #[derive(Debug, Default)]
 struct PartitionChange {
     cancel: Option<PartitionName>,
@@ -39,7 +40,7 @@ pub(crate) async fn alter_partition_reassignments(
 ) -> AlterPartitionReassignmentsResponse {
     let topics = alter(context, &request).await;
     let Status { code, message } = Status::of(&topics);
-    // Java's client reports a failure of the request for the partitions that the response names.
+    // The Java client reports a request-level error only for the partitions that the response lists.
     let topics = topics.unwrap_or_else(|_| respond(&request, |_, _| Status { code, message: None }));
     AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(request.allow_replication_factor_change)
@@ -119,7 +120,7 @@ fn plan(
 
     let current = state.target_replicas();
     if !may_resize && replicas.len() != current.len() {
-        let message = format!("the partition has {} replicas, and the request forbids another number", current.len());
+        let message = format!("the partition has {} replicas, and the request forbids changing that", current.len());
         return Err(Status::new(ResponseError::InvalidReplicationFactor, message));
     }
     if replicas == current {
@@ -145,7 +146,7 @@ async fn list(
     request: &ListPartitionReassignmentsRequest,
 ) -> Result<Vec<OngoingTopicReassignment>, Status> {
     gateway.authorize(Operation::Describe, Resource::CLUSTER)?;
-    // Tools take a missing move for a complete one.
+    // Sync first, because tools assume that a move is complete if it is not listed.
     gateway.sync_metadata().await?;
 
     let mut named = BTreeMap::<&str, BTreeSet<i32>>::new();

@@ -1,5 +1,5 @@
-//! CreateTopics, DeleteTopics and CreatePartitions. The topics are changed one after the other, so that each placement
-//! counts the replicas of the topics before it.
+//! Handles `CreateTopics`, `DeleteTopics` and `CreatePartitions`. Topics are changed one at a time, so that each
+//! topic's replica placement takes the previous topics into account.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use super::configs::entries::{self, Entry};
 use super::configs::translate;
 use super::items::{CONFIG_BYTES, Status, check_count, distinct, node_ids};
 
-/// As a number of partitions or replicas: the cluster's default.
+/// The partition count or replication factor that selects the cluster's default.
 const DEFAULT: i32 = -1;
 
 pub(crate) async fn create_topics(context: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -57,13 +57,14 @@ pub(crate) async fn create_topics(context: &Context, request: CreateTopicsReques
 }
 
 async fn create(context: &Context, topic: &CreatableTopic, is_dry_run: bool) -> Result<CreatableTopicResult, Status> {
-    // A dry run waits for nothing else.
+    // Yield to other tasks, because a dry run has no other await point.
     yield_now().await;
 
     context.gateway.authorize(Operation::Create, Resource::topic(&topic.name))?;
     let name = TopicName::new(&topic.name).map_err(|error| Status::new(ResponseError::InvalidTopicException, error))?;
     let image = context.gateway.metadata().image;
-    // Connect asks for its topics at each start, also with more replicas than the cluster has nodes.
+    // Check existence first: Kafka Connect tries to create its topics at every start, even with more replicas than the
+    // cluster has nodes.
     if image.topic(name.as_str()).is_some() {
         return Err(Error::TopicExists(name).into());
     }
@@ -96,19 +97,19 @@ async fn create(context: &Context, topic: &CreatableTopic, is_dry_run: bool) -> 
         .with_configs(Some(configs.iter().filter(|entry| entry.is_listed).map(config).collect())))
 }
 
-/// The replicas of each partition, if the request chooses them.
+/// Returns the request's manual replica assignment for a new topic, if it has one.
 fn chosen_replicas(topic: &CreatableTopic) -> Result<Option<Vec<Vec<NodeId>>>, Status> {
     if topic.assignments.is_empty() {
         return Ok(None);
     }
     if topic.num_partitions != DEFAULT || i32::from(topic.replication_factor) != DEFAULT {
-        return Err(Status::invalid("with an assignment, the numbers of partitions and replicas must be -1"));
+        return Err(Status::invalid("with a replica assignment, partition count and replication factor must be -1"));
     }
 
     let mut assignments = Vec::from_iter(&topic.assignments);
     assignments.sort_unstable_by_key(|assignment| assignment.partition_index);
     if (0..).zip(&assignments).any(|(index, assignment)| assignment.partition_index != index) {
-        let message = "the assignment must name each partition once, from 0 on";
+        let message = "the replica assignment must name each partition once, starting at 0";
         return Err(Status::new(ResponseError::InvalidReplicaAssignment, message));
     }
     assignments.iter().map(|assignment| node_ids(&assignment.broker_ids)).collect::<Result<_, _>>().map(Some)
@@ -135,7 +136,9 @@ fn new_topic(name: TopicName, topic: &CreatableTopic, replicas: Option<&[Vec<Nod
 
 fn count<T: TryFrom<i32>>(given: i32, error: ResponseError) -> Result<Option<T>, Status> {
     let count = (given != DEFAULT).then(|| T::try_from(given)).transpose();
-    count.map_err(|_| Status::new(error, format!("the number must be positive, or -1 for the default, not {given}")))
+    count.map_err(|_| {
+        Status::new(error, format!("a partition or replica count must be positive, or -1 for the default, not {given}"))
+    })
 }
 
 pub(crate) async fn delete_topics(context: &Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
@@ -166,12 +169,12 @@ fn find(gateway: &Gateway, named: &DeleteTopicState) -> Result<Arc<Topic>, Statu
         (None, false) => {
             let topic = gateway.metadata().image.topic_by_id(TopicId::new(named.topic_id)).cloned();
             let topic = topic.ok_or_else(|| Status::new(ResponseError::UnknownTopicId, "no topic has this id"))?;
-            // The message of the refusal has the topic's name.
+            // Drop the error message, because it would reveal the topic's name.
             let hide = |error: Error| Status { message: None, ..error.into() };
             gateway.authorize(Operation::Describe, Resource::topic(topic.name.as_str())).map_err(hide)?;
             Ok(topic)
         }
-        _ => Err(Status::invalid("a topic is named either by its name or by its id")),
+        _ => Err(Status::invalid("specify either the topic's name or its id")),
     }
 }
 
@@ -187,7 +190,7 @@ pub(crate) async fn create_partitions(context: &Context, request: CreatePartitio
 }
 
 async fn grow(context: &Context, topic: &CreatePartitionsTopic, is_dry_run: bool) -> Result<(), Status> {
-    // A dry run waits for nothing else.
+    // Yield to other tasks, because a dry run has no other await point.
     yield_now().await;
 
     let name = topic.name.as_str();

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas, AlterClientQuotas and DescribeUserScramCredentials. Only users have quotas.
+//! Handles `DescribeClientQuotas`, `AlterClientQuotas` and `DescribeUserScramCredentials`. Only users have quotas.
 
 use std::collections::HashSet;
 use std::num::NonZeroU64;
@@ -25,11 +25,11 @@ use super::items::{Status, check_count, distinct};
 const USER: &str = "user";
 const BYTES_IN: &str = "producer_byte_rate";
 const BYTES_OUT: &str = "consumer_byte_rate";
-/// The largest integer that JSON and a double hold exactly.
+/// The maximum quota value: the largest integer that JSON and a double represent exactly.
 const RATE_MAX: f64 = 9_007_199_254_740_991.0;
 const SCRAM_SHA_256: i8 = 1;
 
-// How a component of a filter matches.
+// Kafka's codes for the match type of a filter component.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
@@ -71,13 +71,18 @@ fn check_filter(components: &[ComponentData]) -> Result<(), Status> {
     for component in components {
         let entity_type = component.entity_type.as_str();
         if ![USER, "client-id", "ip"].contains(&entity_type) {
-            return Err(Status::new(ResponseError::UnsupportedVersion, format!("there is no entity '{entity_type}'")));
+            return Err(Status::new(
+                ResponseError::UnsupportedVersion,
+                format!("unknown quota entity type '{entity_type}'"),
+            ));
         }
         if !seen.insert(entity_type) {
-            return Err(Status::invalid(format!("the filter names '{entity_type}' twice")));
+            return Err(Status::invalid(format!("the quota filter names '{entity_type}' twice")));
         }
         if !matches!((component.match_type, &component._match), (EXACT, Some(_)) | (DEFAULT | ANY, None)) {
-            return Err(Status::invalid("an exact match needs a name, and the other matches take none"));
+            return Err(Status::invalid(
+                "in a quota filter, an exact match needs a name and other match types take none",
+            ));
         }
     }
     Ok(())
@@ -116,12 +121,12 @@ async fn alter_quota(
     let principal = match entry.entity.as_slice() {
         [only] if only.entity_type.as_str() == USER => {
             let principal = only.entity_name.as_deref().map_or(Some(Principal::ANY_USER), Principal::user);
-            principal.ok_or_else(|| Status::invalid("no user can have this name"))?
+            principal.ok_or_else(|| Status::invalid("the user name is not valid"))?
         }
-        _ => return Err(Status::invalid("only users have quotas")),
+        _ => return Err(Status::invalid("only users have quotas; use the entity type 'user'")),
     };
 
-    // The limits that the request does not name are written again.
+    // Sync first, because the limits that the request omits are written back with their current values.
     context.gateway.sync_metadata().await?;
     let accounts = context.gateway.describe_accounts()?;
     let mut rate = accounts.quota(&principal).unwrap_or_default();
@@ -132,7 +137,11 @@ async fn alter_quota(
             BYTES_IN => rate.bytes_in_per_second = limit?,
             BYTES_OUT => rate.bytes_out_per_second = limit?,
             _ if operation.remove => {}
-            other => return Err(Status::invalid(format!("the quotas are {BYTES_IN} and {BYTES_OUT}, not {other}"))),
+            other => {
+                return Err(Status::invalid(format!(
+                    "the supported quotas are {BYTES_IN} and {BYTES_OUT}, not {other}"
+                )));
+            }
         }
     }
     if is_dry_run {
@@ -146,7 +155,7 @@ async fn alter_quota(
 
 fn read_limit(value: f64) -> Result<NonZeroU64, Status> {
     let limit = value.clamp(0.0, RATE_MAX).to_string().parse();
-    limit.map_err(|_| Status::invalid(format!("a quota is a whole number from 1, not {value}")))
+    limit.map_err(|_| Status::invalid(format!("a quota must be a positive integer, not {value}")))
 }
 
 pub(crate) async fn describe_user_scram_credentials(

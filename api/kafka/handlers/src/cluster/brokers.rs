@@ -1,4 +1,4 @@
-//! The nodes as Kafka's clients see them, and `DescribeCluster`.
+//! Presents nodes as Kafka brokers, and handles `DescribeCluster`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -15,7 +15,7 @@ pub(super) const NO_BROKER: i32 = -1;
 const BROKER_ENDPOINT: i8 = 1;
 const CONTROLLER_ENDPOINT: i8 = 2;
 
-/// The key `node.id` allows only ids that fit.
+/// Converts a node id to a broker id. The `node.id` setting allows only ids that fit into an `i32`.
 pub(crate) fn broker_id(node: NodeId) -> i32 {
     i32::try_from(node.get()).unwrap_or(NO_BROKER)
 }
@@ -24,18 +24,19 @@ pub(crate) fn broker_ids(nodes: &[NodeId]) -> Vec<BrokerId> {
     nodes.iter().map(|node| broker_id(*node).into()).collect()
 }
 
-/// The address of a broker that clients can call now.
+/// The node's Kafka address; `None` if it has none, is not a broker, or is fenced.
 pub(super) fn live_address(image: &MetadataImage, node: NodeId) -> Option<&KafkaAddress> {
     let node = image.nodes.get(&node)?;
     node.kafka_address.as_ref().filter(|_| node.roles().broker && node.state != NodeState::Fenced)
 }
 
-/// The first of these nodes that clients can call.
+/// The first of `nodes` that is an unfenced broker with a Kafka address.
 pub(super) fn first_live(image: &MetadataImage, nodes: impl IntoIterator<Item = NodeId>) -> BrokerId {
     nodes.into_iter().find(|node| live_address(image, *node).is_some()).map_or(NO_BROKER, broker_id).into()
 }
 
-/// The broker to which a client sends changes. Each node forwards them, and the real controller may be no broker.
+/// The broker that is advertised as the controller. Any node can forward admin requests, and the real controller may
+/// not be a broker.
 pub(super) fn controller(context: &Context, image: &MetadataImage) -> BrokerId {
     first_live(image, [context.gateway.node_id()].into_iter().chain(image.nodes.keys().copied()))
 }

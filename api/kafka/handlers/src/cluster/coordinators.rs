@@ -1,4 +1,4 @@
-//! `FindCoordinator`.
+//! Handles `FindCoordinator`, which tells a client which node coordinates a group or a transactional id.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ use super::brokers::{NO_BROKER, broker_id, live_address};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// The first version with several keys.
+/// The first `FindCoordinator` version that can look up several coordinators in one request.
 const BATCHED_VERSION: i16 = 4;
 
 pub(crate) async fn find_coordinator(context: &Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
@@ -42,7 +42,7 @@ pub(crate) async fn find_coordinator(context: &Context, request: FindCoordinator
 struct CoordinatorFinder<'c> {
     context: &'c Context,
     key_type: i8,
-    /// Whether the internal topic could not be created. A request tries that once.
+    /// Whether creating the coordinators' internal topic failed, so that this request does not try again.
     has_failed: bool,
 }
 

@@ -1,4 +1,4 @@
-//! `Metadata`, and the topics that it creates.
+//! Handles `Metadata`, including automatic topic creation.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::permissions::authorized_operations;
 const LISTENER_ERROR_VERSION: i16 = 6;
 /// The first version that can ask for a topic by its id.
 const TOPIC_ID_VERSION: i16 = 12;
-/// After this time, a request begins to create no further topic. Its client asks again for the others.
+/// How long one `Metadata` request may spend auto-creating topics. The client's next request creates the rest.
 const CREATION_TIME: Duration = Duration::from_secs(2);
 
 pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> MetadataResponse {
@@ -68,7 +68,7 @@ pub(super) fn find_topic<'i>(gateway: &Gateway, image: &'i MetadataImage, name: 
     }
 }
 
-/// Keeps the first entry for each id and each name. An entry with an id loses its name.
+/// Removes duplicates from the requested topics. If an entry has a topic id, its topic name is dropped.
 fn without_repeats(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
     let mut seen = HashSet::new();
     wanted.retain_mut(|topic| {
@@ -80,7 +80,8 @@ fn without_repeats(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequest
     wanted
 }
 
-/// Creates topics with the cluster's defaults. Returns the codes of those for which another attempt would fail too.
+/// Creates missing topics with the cluster's defaults. Returns the error code of each topic that was rejected by access
+/// control or the partition limit.
 async fn create_missing(context: &Context, wanted: &[MetadataRequestTopic]) -> HashMap<TopicName, i16> {
     let begun = Instant::now();
     let mut refusals = HashMap::new();
@@ -100,17 +101,17 @@ async fn create_missing(context: &Context, wanted: &[MetadataRequestTopic]) -> H
         if begun.elapsed() > CREATION_TIME {
             break;
         }
-        // A refusal waits for nothing, and a request can have very many names.
+        // Yield to other tasks: a rejected name awaits nothing, and a request can have very many names.
         tokio::task::yield_now().await;
     }
     refusals
 }
 
-/// The metadata for one response.
+/// The cluster state from which one `Metadata` response is built.
 struct View<'v> {
     context: &'v Context,
     image: &'v MetadataImage,
-    /// The codes of topics that were not created.
+    /// The error codes of the topics that could not be created.
     refusals: HashMap<TopicName, i16>,
     shows_permissions: bool,
 }

@@ -1,4 +1,5 @@
-//! The requests by which clients find brokers, leaders and coordinators. Each node answers from its own metadata.
+//! Handles the requests with which clients discover brokers, leaders and coordinators. Each node responds from its own
+//! copy of the metadata.
 
 mod brokers;
 mod coordinators;

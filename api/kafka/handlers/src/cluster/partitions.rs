@@ -1,4 +1,4 @@
-//! `DescribeTopicPartitions`: the partitions of topics in pages, ordered by name and index.
+//! Handles `DescribeTopicPartitions`, which lists partitions in pages, ordered by topic name and index.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::brokers::{broker_ids, first_live, offline_replicas};
 use super::metadata::find_topic;
 use crate::permissions::authorized_operations;
 
-/// The partitions of a page, as Kafka's default.
+/// Maximum number of partitions in a page. This is Kafka's default.
 const PAGE_PARTITIONS_MAX: usize = 2_000;
 
 pub(crate) async fn describe_topic_partitions(

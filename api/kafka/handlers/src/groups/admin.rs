@@ -1,4 +1,4 @@
-//! Listing, describing and deleting groups.
+//! Handles the Kafka requests that list, describe and delete groups.
 
 use std::collections::HashSet;
 
@@ -53,7 +53,7 @@ pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -
     ListGroupsResponse::default().with_groups(wanted.collect())
 }
 
-/// Ignores case. An empty list lets all pass.
+/// Builds a case-insensitive name filter. An empty list matches everything.
 fn filter(names: &[StrBytes]) -> impl Fn(&str) -> bool {
     let names: HashSet<_> = names.iter().map(|name| name.trim().to_ascii_lowercase()).collect();
     move |name| names.is_empty() || names.contains(&name.to_ascii_lowercase())
@@ -69,7 +69,8 @@ fn distinct(mut names: Vec<GroupId>) -> Vec<GroupId> {
     names
 }
 
-/// Describes a group of one type. If it is not found, clients ask for the other type.
+/// Describes a group of the requested type, classic or consumer (KIP-848). A group of the other type is reported as not
+/// found, which makes clients try the other describe request.
 async fn describe(context: &Context, name: &str, is_classic: bool) -> Result<KafkaGroupDescription, Refusal> {
     let id = group_id(name, if is_classic { GroupIdNotFound } else { InvalidGroupId })?;
     let group = context.gateway.describe_kafka_group(&id).await?;

@@ -1,4 +1,4 @@
-//! The requests of classic members.
+//! Handles the requests of Kafka's classic group protocol.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError::{self, InvalidGroupId};

@@ -1,4 +1,4 @@
-//! The request of members of KIP-848.
+//! Handles `ConsumerGroupHeartbeat`, the request of Kafka's consumer group protocol (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,7 @@ async fn beat(context: &Context, request: &ConsumerGroupHeartbeatRequest) -> Res
         client_host: client_host(context),
         rack: optional(request.rack_id.as_deref()),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout| *timeout >= 0),
-        // No topic will ever have an invalid name.
+        // Skip invalid names, because no topic can ever have them.
         topics: names.map(|names| names.iter().filter_map(|name| TopicName::new(name.as_str()).ok()).collect()),
         topic_regex: request.subscribed_topic_regex.as_deref().map(str::to_owned),
         assignor: request.server_assignor.as_deref().map(assignor).transpose()?,
@@ -54,7 +54,7 @@ async fn beat(context: &Context, request: &ConsumerGroupHeartbeatRequest) -> Res
 }
 
 fn assignor(name: &str) -> Result<Assignor, Refusal> {
-    let detail = "the assignors are uniform, range and roundrobin";
+    let detail = "the supported assignors are uniform, range and roundrobin";
     Assignor::from_name(name).ok_or_else(|| Refusal::new(ResponseError::UnsupportedAssignor, &detail))
 }
 

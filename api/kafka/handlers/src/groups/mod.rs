@@ -1,4 +1,4 @@
-//! Members of groups, and groups from outside.
+//! Handles Kafka's requests for group membership and group administration.
 
 mod admin;
 mod classic;

@@ -1,4 +1,4 @@
-//! `OffsetCommit` and `TxnOffsetCommit`.
+//! Handles `OffsetCommit` and `TxnOffsetCommit`.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use tidegate_kafka::errors;
 use tidegate_kafka::names::{self, Partitions};
 use tidegate_types::{LeaderEpoch, TopicPartition};
 
-/// The refused partitions, or the code for all.
+/// The error of each rejected partition, or one error code for the whole request.
 type Refused = Result<BTreeMap<TopicPartition, Error>, i16>;
 
 #[derive(Default)]

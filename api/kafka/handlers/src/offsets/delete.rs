@@ -1,4 +1,4 @@
-//! `OffsetDelete`.
+//! Handles `OffsetDelete`, which deletes a group's committed offsets.
 
 use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -9,7 +9,7 @@ use tidegate_kafka::context::Context;
 use tidegate_kafka::errors;
 use tidegate_kafka::names::{self, Partitions};
 
-/// The partitions that an audit event lists.
+/// Maximum number of partitions that an audit event lists.
 const AUDITED_MAX: usize = 100;
 
 pub(crate) async fn offset_delete(context: &Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse {

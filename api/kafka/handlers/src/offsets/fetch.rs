@@ -1,4 +1,5 @@
-//! `OffsetFetch`. From version 8 on, a request has several groups, and the same fields have other types.
+//! Handles `OffsetFetch`. From version 8 on, a request can list several groups, and uses different types for the same
+//! fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +52,7 @@ async fn fetch_one(context: &Context, request: OffsetFetchRequest) -> OffsetFetc
     let asked = request.topics.map(|all| Partitions::asked(all.into_iter().map(|it| (it.name, it.partition_indexes))));
     let (fetched, code) = match fetch(context, &request.group_id, nobody, asked.as_ref()).await {
         Ok(fetched) => (fetched, None),
-        // Version 1 has codes only for partitions.
+        // Version 1 has only per-partition error codes.
         Err(code) if context.version < 2 => (Fetched::new(), Some(code)),
         Err(code) => return OffsetFetchResponse::default().with_error_code(code),
     };
@@ -82,7 +83,8 @@ async fn fetch(
     fetched.map_err(|error| errors::coordinator_code(&error))
 }
 
-/// A partition that does not exist has no offset, and no error.
+/// Builds one partition's entry of the response. An unknown partition is reported as having no committed offset, not as
+/// an error.
 fn partition(fetched: &Fetched, topic: &str, index: i32, requires_stable: bool) -> OffsetFetchResponsePartitions {
     let none = OffsetFetchResponsePartitions::default().with_partition_index(index).with_committed_offset(-1);
     match names::partition(topic, index).ok().and_then(|at| fetched.get(&at)) {

@@ -1,4 +1,4 @@
-//! The committed offsets of groups.
+//! Handles the Kafka requests that commit, fetch and delete a group's offsets.
 
 mod commit;
 mod delete;

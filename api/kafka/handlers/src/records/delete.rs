@@ -1,4 +1,4 @@
-//! `DeleteRecords`.
+//! Handles `DeleteRecords`, which advances the log start offset of partitions.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use tidegate_kafka::records::fields::{duration, partition};
 use tidegate_types::{ErrorCode, Offset};
 use tokio::time::Instant;
 
-/// The offset that stands for the end of the log.
+/// The sentinel offset in `DeleteRecords` that deletes all records below the last stable offset.
 const END: i64 = -1;
-/// No trim begins after the request's timeout, which is taken to be within these bounds.
+/// The request's timeout is clamped to these bounds. After the timeout, no further partition starts deleting records.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const TIMEOUT_MAX: Duration = Duration::from_mins(2);
 
@@ -25,21 +25,21 @@ pub(crate) async fn delete_records(context: &Context, request: DeleteRecordsRequ
     let mut topics = Vec::with_capacity(request.topics.len());
     for named in request.topics {
         let topic = context.gateway.topic(&named.name);
-        let mut answers = Vec::with_capacity(named.partitions.len());
+        let mut responses = Vec::with_capacity(named.partitions.len());
         for wanted in &named.partitions {
             let start = match &topic {
                 Err(error) => Err(code(error)),
                 Ok(_) if Instant::now() >= deadline => Err(Kafka::RequestTimedOut.code()),
                 Ok(topic) => trim(context, topic, wanted).await.map_err(|error| trim_code(topic, &error)),
             };
-            answers.push(
+            responses.push(
                 DeleteRecordsPartitionResult::default()
                     .with_partition_index(wanted.partition_index)
                     .with_low_watermark(start.map_or(-1, Offset::to_i64))
                     .with_error_code(start.err().unwrap_or(0)),
             );
         }
-        topics.push(DeleteRecordsTopicResult::default().with_name(named.name).with_partitions(answers));
+        topics.push(DeleteRecordsTopicResult::default().with_name(named.name).with_partitions(responses));
     }
     DeleteRecordsResponse::default().with_topics(topics)
 }
@@ -48,7 +48,7 @@ async fn trim(context: &Context, topic: &Topic, wanted: &DeleteRecordsPartition)
     let index = partition(wanted.partition_index);
     let before = match wanted.offset {
         END => context.gateway.offsets(topic, index, Some(OffsetQuery::Latest)).await?.last_stable.get(),
-        // Another negative offset becomes one beyond each log.
+        // Any other negative offset wraps to a value beyond the end of every log.
         offset => offset.cast_unsigned(),
     };
 

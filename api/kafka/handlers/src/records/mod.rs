@@ -1,4 +1,4 @@
-//! Deleting records, and finding offsets.
+//! Handles the Kafka requests that delete records and look up offsets.
 
 mod delete;
 mod offsets;

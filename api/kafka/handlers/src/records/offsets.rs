@@ -1,4 +1,4 @@
-//! `ListOffsets` and `OffsetForLeaderEpoch`.
+//! Handles `ListOffsets` and `OffsetForLeaderEpoch`.
 
 use std::collections::HashMap;
 
@@ -16,14 +16,14 @@ use tidegate_kafka::errors::code;
 use tidegate_kafka::records::fields::{epoch, isolation, leader_code, partition};
 use tidegate_types::{LeaderEpoch, Timestamp};
 
-/// The timestamps that stand for a question.
+/// Sentinel timestamps that select a special offset.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// The first versions of `ListOffsets` with leader epochs, and with the error for an unknown end.
+/// The first `ListOffsets` version that has leader epochs.
 const EPOCH_VERSION: i16 = 4;
 const UNKNOWN_END_VERSION: i16 = 5;
 
@@ -38,16 +38,16 @@ pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest)
     for topic in &request.topics {
         let mentions = &mentions[topic.name.as_str()];
         let refusal = context.gateway.topic(&topic.name).err().as_ref().map(code);
-        let mut answers = Vec::with_capacity(topic.partitions.len());
+        let mut responses = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let found = match refusal {
                 Some(code) => Err(code),
                 None if mentions[&wanted.partition_index] > 1 => Err(Kafka::InvalidRequest.code()),
                 None => find(context, &topic.name, wanted, isolation(request.isolation_level)).await,
             };
-            answers.push(listed(found, context.version).with_partition_index(wanted.partition_index));
+            responses.push(listed(found, context.version).with_partition_index(wanted.partition_index));
         }
-        topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(answers));
+        topics.push(ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(responses));
     }
     ListOffsetsResponse::default().with_topics(topics)
 }
@@ -78,11 +78,11 @@ async fn find(
 }
 
 fn listed(found: Result<Option<EpochOffset>, i16>, version: i16) -> ListOffsetsPartitionResponse {
-    let answer = ListOffsetsPartitionResponse::default();
+    let response = ListOffsetsPartitionResponse::default();
     match found {
-        Err(code) => answer.with_error_code(code),
-        Ok(None) => answer,
-        Ok(Some(found)) => answer
+        Err(code) => response.with_error_code(code),
+        Ok(None) => response,
+        Ok(Some(found)) => response
             .with_offset(found.offset.to_i64())
             .with_timestamp(found.timestamp.map_or(-1, Timestamp::millis))
             .with_leader_epoch(found.epoch.filter(|_| version >= EPOCH_VERSION).map_or(-1, LeaderEpoch::get)),
@@ -97,7 +97,7 @@ pub(crate) async fn offset_for_leader_epoch(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let found = gateway.topic(&topic.topic).map(drop).map_err(|error| code(&error));
-        let mut answers = Vec::with_capacity(topic.partitions.len());
+        let mut responses = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let open = |()| {
                 gateway
@@ -105,17 +105,17 @@ pub(crate) async fn offset_for_leader_epoch(
                     .map_err(|error| leader_code(&error))
             };
 
-            let answer = EpochEndOffset::default().with_partition(wanted.partition);
-            answers.push(match found.and_then(open).map(|led| led.epoch_end(epoch(wanted.leader_epoch)?)) {
-                Err(code) => answer.with_error_code(code),
-                Ok(None) => answer,
-                Ok(Some(end)) => answer
+            let response = EpochEndOffset::default().with_partition(wanted.partition);
+            responses.push(match found.and_then(open).map(|led| led.epoch_end(epoch(wanted.leader_epoch)?)) {
+                Err(code) => response.with_error_code(code),
+                Ok(None) => response,
+                Ok(Some(end)) => response
                     .with_end_offset(end.offset.to_i64())
                     .with_leader_epoch(end.epoch.map_or(-1, LeaderEpoch::get)),
             });
             tokio::task::consume_budget().await;
         }
-        topics.push(OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(answers));
+        topics.push(OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(responses));
     }
     OffsetForLeaderEpochResponse::default().with_topics(topics)
 }

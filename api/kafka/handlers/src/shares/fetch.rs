@@ -1,4 +1,4 @@
-//! `ShareFetch` and `ShareAcknowledge`. Any node serves any partition, so a session outlasts a change of the leader.
+//! Handles `ShareFetch` and `ShareAcknowledge`. Any node serves any partition, so a session survives a leader change.
 //!
 //! | Kafka | queue |
 //! |---|---|
@@ -29,10 +29,11 @@ const CLOSE: i32 = -1;
 const RECORDS_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(55);
-/// A redriven record of another session's partition waits for so long.
+/// How long a redriven record (a dead letter queued for redelivery) is postponed if this share session does not fetch
+/// the record's original partition.
 const FOREIGN_DELAY_MS: u32 = 1_000;
 
-/// The acknowledgements of some offsets: one type for all, or one for each.
+/// Acknowledgements for a range of offsets: either one type for the whole range, or one type per offset.
 struct Batch<'r> {
     at: PartitionKey,
     first: i64,
@@ -40,7 +41,7 @@ struct Batch<'r> {
     types: &'r [i8],
 }
 
-/// The two requests have their own types for the same fields.
+/// Reads the topics of a `ShareFetch` or a `ShareAcknowledge`, which use different types for the same fields.
 macro_rules! read_topics {
     ($request:expr, $answers:expr) => {{
         let mut batches = Vec::new();
@@ -60,14 +61,14 @@ macro_rules! read_topics {
     }};
 }
 
-/// The verdicts of a request, each with its record.
+/// A request's acknowledgements, each with the record that it applies to.
 #[derive(Default)]
 struct RecordAcks {
     all: Vec<RecordAck<Receipt>>,
     targets: Vec<AckTarget>,
 }
 
-/// The record of a verdict.
+/// The record that an acknowledgement applies to.
 struct AckTarget {
     at: PartitionKey,
     offset: i64,
@@ -75,51 +76,53 @@ struct AckTarget {
 }
 
 pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Result<Body, WireError> {
-    let mut answers = Answers::default();
-    let batches = read_topics!(request, answers);
+    let mut responses = Answers::default();
+    let batches = read_topics!(request, responses);
     let mut slot = context.connection.share_session.lock().await;
     let epoch = request.share_session_epoch;
     if epoch == OPEN && !batches.is_empty() {
-        return Refused::new(Kafka::InvalidRequest, &"the first request of a session acknowledges nothing").of_fetch();
+        return Refused::new(Kafka::InvalidRequest, &"a session's first request cannot acknowledge records").of_fetch();
     }
     let session = match enter(context, &mut slot, request.group_id.as_ref(), request.member_id.as_ref(), epoch) {
         Ok(session) => session,
         Err(refused) => return refused.of_fetch(),
     };
 
-    session.partitions.extend(answers.partitions());
+    session.partitions.extend(responses.partitions());
     for topic in &request.forgotten_topics_data {
         for index in &topic.partitions {
             session.partitions.remove(&PartitionKey { topic_id: topic.topic_id, index: *index });
         }
     }
-    let acks = read_acks(context, session, &batches, &mut answers);
+    let acks = read_acks(context, session, &batches, &mut responses);
     let mut lease_ms = session.queue.settings.lease_ms;
 
-    match receive_request(context, session, &request, &mut answers).filter(|_| epoch != CLOSE) {
-        None => settle(context, &mut slot, acks, epoch, &mut answers).await,
+    match receive_request(context, session, &request, &mut responses).filter(|_| epoch != CLOSE) {
+        None => settle(context, &mut slot, acks, epoch, &mut responses).await,
         Some(wanted) => {
             let received = context.gateway.receive_held(&session.queue, &wanted, acks.all).await;
-            note_outcomes(session, &acks.targets, received.as_ref().map(|it| it.outcomes.as_slice()), &mut answers);
+            note_outcomes(session, &acks.targets, received.as_ref().map(|it| it.outcomes.as_slice()), &mut responses);
             match received {
                 Ok(received) => {
                     lease_ms = received.lease_ms;
-                    deliver(context, session, received, &mut answers).await;
+                    deliver(context, session, received, &mut responses).await;
                 }
-                Err(error) => session.partitions.iter().for_each(|at| answers.of(*at).fail(fetch_code(&error), &error)),
+                Err(error) => {
+                    session.partitions.iter().for_each(|at| responses.of(*at).fail(fetch_code(&error), &error))
+                }
             }
         }
     }
-    answers.of_fetch(lease_ms)
+    responses.of_fetch(lease_ms)
 }
 
 pub(crate) async fn acknowledge(context: &Context, request: ShareAcknowledgeRequest) -> Result<Body, WireError> {
-    let mut answers = Answers::default();
-    let batches = read_topics!(request, answers);
+    let mut responses = Answers::default();
+    let batches = read_topics!(request, responses);
     let mut slot = context.connection.share_session.lock().await;
     let epoch = request.share_session_epoch;
     let entered = match epoch {
-        OPEN => Err(Refused::new(Kafka::InvalidShareSessionEpoch, &"a session begins with a fetch")),
+        OPEN => Err(Refused::new(Kafka::InvalidShareSessionEpoch, &"a share session must start with a fetch")),
         _ => enter(context, &mut slot, request.group_id.as_ref(), request.member_id.as_ref(), epoch),
     };
     let session = match entered {
@@ -128,12 +131,13 @@ pub(crate) async fn acknowledge(context: &Context, request: ShareAcknowledgeRequ
     };
 
     let lease_ms = session.queue.settings.lease_ms;
-    let acks = read_acks(context, session, &batches, &mut answers);
-    settle(context, &mut slot, acks, epoch, &mut answers).await;
-    answers.of_acknowledge(lease_ms, context.version)
+    let acks = read_acks(context, session, &batches, &mut responses);
+    settle(context, &mut slot, acks, epoch, &mut responses).await;
+    responses.of_acknowledge(lease_ms, context.version)
 }
 
-/// Opens the session of a request, or checks its epoch. A member that opens its session again keeps its records.
+/// Opens the request's share session, or validates the epoch of the existing session. A member that reopens its session
+/// keeps its acquired records.
 fn enter<'s>(
     context: &Context,
     slot: &'s mut Option<ShareSession>,
@@ -143,7 +147,7 @@ fn enter<'s>(
 ) -> Result<&'s mut ShareSession, Refused> {
     let group = group.and_then(|name| tidegate_types::GroupId::new(name).ok());
     let Some((group, member)) = group.zip(member.filter(|id| (1..=255).contains(&id.len()))) else {
-        return Err(Refused::new(Kafka::InvalidRequest, &"the request needs a group and a member"));
+        return Err(Refused::new(Kafka::InvalidRequest, &"the request needs a group id and a member id"));
     };
     let queue = context.gateway.queue_to_work(&group).map_err(|error| Refused::of(&error))?;
 
@@ -151,12 +155,15 @@ fn enter<'s>(
     let session = match slot {
         Some(session) => session,
         None if epoch == OPEN => slot.insert(ShareSession::new(queue.clone(), member)),
-        None => return Err(Refused::new(Kafka::ShareSessionNotFound, &"the connection has no such session")),
+        None => return Err(Refused::new(Kafka::ShareSessionNotFound, &"the connection has no such share session")),
     };
     if epoch == OPEN {
         session.partitions.clear();
     } else if epoch != CLOSE && epoch != session.epoch {
-        return Err(Refused::new(Kafka::InvalidShareSessionEpoch, &format!("the next epoch is {}", session.epoch)));
+        return Err(Refused::new(
+            Kafka::InvalidShareSessionEpoch,
+            &format!("expected share session epoch {}", session.epoch),
+        ));
     }
 
     session.epoch = epoch.checked_add(1).unwrap_or(1);
@@ -164,8 +171,8 @@ fn enter<'s>(
     Ok(session)
 }
 
-/// An invalid batch leaves out all batches of its partition. Offsets that the session does not hold are an error of
-/// their partition, but the others count.
+/// Converts a request's acknowledgement batches. One invalid batch causes all batches of its partition to be ignored.
+/// An offset that the session does not hold is reported as a partition error, but the other offsets still apply.
 fn read_acks(
     context: &Context,
     session: &mut ShareSession,
@@ -194,7 +201,7 @@ fn read_acks(
         let gaps =
             if batch.types == [0] { count(batch) } else { Some(batch.types.iter().filter(|it| **it == 0).count()) };
         if Some(held.len() + gaps.unwrap_or(0)) < count(batch) {
-            answers.of(batch.at).refuse(Kafka::InvalidRecordState.code(), &"the member does not hold a record");
+            answers.of(batch.at).refuse(Kafka::InvalidRecordState.code(), &"cannot acknowledge a record not held");
         }
 
         for (offset, receipt) in held {
@@ -215,7 +222,7 @@ fn read_acks(
     acks
 }
 
-/// Takes verdicts without a fetch. At the end of a session, the records that it still holds fail.
+/// Applies acknowledgements without fetching. When a session closes, the records that it still holds are nacked.
 async fn settle(
     context: &Context,
     slot: &mut Option<ShareSession>,
@@ -236,7 +243,8 @@ async fn settle(
     slot.take_if(|_| epoch == CLOSE);
 }
 
-/// After an error the session holds the records again, so that the client can repeat its verdicts.
+/// Adds the results of the acknowledgements to the response. If the request failed as a whole, the records are put back
+/// into the share session, so that the client can acknowledge them again.
 fn note_outcomes(
     session: &mut ShareSession,
     targets: &[AckTarget],
@@ -245,7 +253,7 @@ fn note_outcomes(
 ) {
     match outcomes {
         Ok(outcomes) => {
-            // A record is finished if this node has repeated the call after a failover.
+            // An already finished record is not an error, because this node may have retried after a failover.
             let failed = targets
                 .iter()
                 .map(|place| &place.at)
@@ -265,7 +273,8 @@ fn note_outcomes(
     }
 }
 
-/// `None` if the request fetches nothing, or the session has no memory for more.
+/// Converts a `ShareFetch` into a receive request for the group's queue. `None` if the client asks for no records, or
+/// the session has no memory to track more.
 fn receive_request(
     context: &Context,
     session: &mut ShareSession,
@@ -299,8 +308,9 @@ fn receive_request(
     })
 }
 
-/// Adds the records to their partitions. A redriven record has the partition and the offset of its original.
-async fn deliver(context: &Context, session: &mut ShareSession, received: Received, answers: &mut Answers) {
+/// Adds the received records to the response, by partition. A redelivered dead letter appears with its original
+/// partition and offset.
+async fn deliver(context: &Context, session: &mut ShareSession, received: Received, responses: &mut Answers) {
     let image = context.gateway.metadata().image;
     let until = Instant::now() + Duration::from_millis(received.lease_ms.into());
     let mut by_partition = BTreeMap::<_, BTreeMap<i64, &Job>>::new();
@@ -324,21 +334,22 @@ async fn deliver(context: &Context, session: &mut ShareSession, received: Receiv
                 } else {
                     (
                         AckType::Nack { delay_ms: None },
-                        Some("a share consumer cannot get it without its topic".to_owned()),
+                        Some("not deliverable to a share consumer: the queue no longer reads its topic".to_owned()),
                     )
                 };
                 foreign.push(RecordAck { receipt: job.delivery.receipt, ack_type, error });
             }
         }
     }
-    by_partition.into_iter().for_each(|(at, jobs)| answers.of(at).add_records(jobs.into_values()));
+    by_partition.into_iter().for_each(|(at, jobs)| responses.of(at).add_records(jobs.into_values()));
 
-    // After an error, their lease ends.
+    // If this fails, the records' leases simply expire.
     let _ = context.gateway.settle_held(&session.queue, foreign).await;
 }
 
-/// `ShareFetchCollector` of Kafka's Java client throws at any other error of a partition. With the last one it asks for
-/// the metadata, and fetches again.
+/// Maps an error to a partition error code for `ShareFetch`. The Java client's `ShareFetchCollector` throws on
+/// unexpected codes, so every code that is not listed here becomes `NotLeaderOrFollower`, which makes the client
+/// refresh its metadata and fetch again.
 fn fetch_code(error: &Error) -> i16 {
     let known = [
         Kafka::TopicAuthorizationFailed,

@@ -1,4 +1,4 @@
-//! The members of share groups.
+//! Handles the requests that manage and describe the members of share groups.
 
 use kafka_protocol::ResponseError::{InvalidGroupId, InvalidRequest, UnknownMemberId};
 use kafka_protocol::messages::share_group_describe_response::{self as described, DescribedGroup, Member};
@@ -30,7 +30,10 @@ async fn beat(context: &Context, request: ShareGroupHeartbeatRequest) -> Result<
     let names = request.subscribed_topic_names.as_ref();
     let epoch = request.member_epoch;
     if epoch < -1 || (epoch == JOIN && names.is_none_or(Vec::is_empty)) {
-        return Err(Refusal::new(InvalidRequest, &"a member joins with epoch 0 and its topics, and leaves with -1"));
+        return Err(Refusal::new(
+            InvalidRequest,
+            &"invalid heartbeat: send epoch 0 and topics to join, or epoch -1 to leave",
+        ));
     }
 
     let beat = ShareHeartbeat {
@@ -38,7 +41,7 @@ async fn beat(context: &Context, request: ShareGroupHeartbeatRequest) -> Result<
         epoch,
         client_id: context.client_id[..context.client_id.floor_char_boundary(255)].to_owned(),
         client_host: client_host(context),
-        // No topic will ever have an invalid name.
+        // Skip invalid names, because no topic can ever have them.
         topics: names.map(|names| names.iter().filter_map(|name| TopicName::new(name.as_str()).ok()).collect()),
     };
     let (epoch, news) = match context.gateway.share_heartbeat(&group, beat).await? {

@@ -1,4 +1,4 @@
-//! Share consumers (KIP-932). A share group is the queue of its name.
+//! Handles the requests of Kafka's share consumers (KIP-932). Each share group maps to the queue with the same name.
 
 mod fetch;
 mod members;

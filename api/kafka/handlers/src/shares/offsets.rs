@@ -1,4 +1,5 @@
-//! The offsets of share groups. The start offset of a partition is the lowest one that its queue has not finished.
+//! Handles the requests for share group offsets. A partition's start offset is the lowest offset that the queue has not
+//! finished.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -76,11 +77,15 @@ fn id_of(context: &Context, topic: &str) -> Uuid {
     context.gateway.topic(topic).map(|topic| topic.public_id().get()).unwrap_or_default()
 }
 
+/// Checks that a share group has no members.
+///
 /// # Errors
-/// The group has share consumers.
+/// `NON_EMPTY_GROUP` if it has any.
 pub(crate) async fn check_empty(context: &Context, name: &GroupId) -> Result<(), Refusal> {
     match context.gateway.describe_queue(name).await {
-        Ok(queue) if !queue.members.is_empty() => Err(Refusal::new(NonEmptyGroup, &"the group has members")),
+        Ok(queue) if !queue.members.is_empty() => {
+            Err(Refusal::new(NonEmptyGroup, &"the group has members; stop them first"))
+        }
         Ok(_) | Err(Error::Queue(QueueError::NotFound(_) | QueueError::Broken(_))) => Ok(()),
         Err(error) => Err(error.into()),
     }

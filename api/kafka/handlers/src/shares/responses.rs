@@ -1,4 +1,4 @@
-//! The responses to `ShareFetch` and `ShareAcknowledge`.
+//! Builds the responses to `ShareFetch` and `ShareAcknowledge`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -17,10 +17,11 @@ use tidegate_kafka::share_session::PartitionKey;
 use tidegate_kafka::wire::{Body, WireError};
 use tidegate_types::batch::BatchBase;
 
-/// The version that the encoders know. Version 2 of a fetch has the same response.
+/// The response version that the protocol library can encode. It also serves version 2 of `ShareFetch`, whose response
+/// has the same format.
 const ENCODED_VERSION: i16 = 1;
 
-/// The error of a whole request.
+/// An error that fails a whole share request rather than one partition.
 pub(super) struct Refused {
     code: i16,
     message: Option<StrBytes>,
@@ -48,7 +49,7 @@ impl Refused {
     }
 }
 
-/// What a response says of each partition.
+/// The per-partition results of a response.
 #[derive(Default)]
 pub(super) struct Answers(BTreeMap<PartitionKey, Answer>);
 
@@ -99,7 +100,7 @@ impl Answers {
     }
 }
 
-/// Version 2 has the length of a lease before the topics (KIP-1222).
+/// Encodes a `ShareAcknowledge` response. Version 2 inserts the acquisition lock timeout before the topics (KIP-1222).
 fn encode_acknowledged(response: &ShareAcknowledgeResponse, lease_ms: u32, version: i16) -> Result<Body, WireError> {
     let mut body = Body::of(response, ENCODED_VERSION)?;
     if version > ENCODED_VERSION {
@@ -116,14 +117,14 @@ fn encode_acknowledged(response: &ShareAcknowledgeResponse, lease_ms: u32, versi
 }
 
 impl Answer {
-    /// Sets the error of the fetch.
+    /// Sets this partition's fetch error.
     pub(super) fn fail(&mut self, code: i16, detail: &impl Display) {
         let Self(data) = self;
         data.error_code = code;
         data.error_message = message(detail);
     }
 
-    /// Sets the error of the acknowledgements, unless they have one.
+    /// Sets the acknowledgement error, unless one is already set.
     pub(super) fn refuse(&mut self, code: i16, detail: &impl Display) {
         let Self(data) = self;
         if data.acknowledge_error_code == 0 {
@@ -132,7 +133,7 @@ impl Answer {
         }
     }
 
-    /// Sets the records, which are ascending. They come in uncompressed batches that have no others.
+    /// Encodes the acquired records, which must be in offset order, into new uncompressed batches for the response.
     pub(super) fn add_records<'j>(&mut self, jobs: impl Iterator<Item = &'j Job>) {
         let Self(data) = self;
         let mut rest = jobs.map(|job| (job.record.record.get(), job.delivery.number)).peekable();

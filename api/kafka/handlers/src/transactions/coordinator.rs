@@ -1,4 +1,4 @@
-//! `InitProducerId`, `AddPartitionsToTxn`, `AddOffsetsToTxn` and `EndTxn`.
+//! Handles `InitProducerId`, `AddPartitionsToTxn`, `AddOffsetsToTxn` and `EndTxn`.
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ pub(crate) async fn add_partitions_to_txn(
     ))
 }
 
-/// Adds all partitions, or none.
+/// Adds the requested partitions to the producer's transaction, either all of them or none.
 async fn add_partitions(context: &Context, client: &KafkaProducer, asked: &Partitions) -> Result<(), i16> {
     context.gateway.authorize_name(&client.name).map_err(|error| errors::code(&error))?;
     let partitions = asked.parsed().map(|at| writable(context, at)).collect::<Result<Vec<_>, _>>();
@@ -116,7 +116,7 @@ async fn end(context: &Context, request: &EndTxnRequest) -> Result<ProducerEpoch
 
     let ended = context.gateway.end_transaction(&client, outcome, connection(context)).await;
     if let Err(Error::Transaction(error @ TransactionError::OldConnection)) = &ended {
-        // A client that means it sends the request again, on a new connection.
+        // If the request is not actually stale, the client retries it on a new connection.
         context.connection.close(&error.to_string());
     }
     ended.map_err(|error| code(&error, context.version >= 2))
@@ -126,7 +126,7 @@ fn connection(context: &Context) -> ClientConnection {
     ClientConnection { number: context.connection.number, accepted_at: context.connection.accepted_at }
 }
 
-/// `knows_fenced` says whether the request's version has the code `PRODUCER_FENCED`.
+/// Maps a transaction error to Kafka's code. `knows_fenced` says whether the request's version has `PRODUCER_FENCED`.
 fn code(error: &Error, knows_fenced: bool) -> i16 {
     match error {
         Error::ProducerFenced { .. } if knows_fenced => Kafka::ProducerFenced.code(),

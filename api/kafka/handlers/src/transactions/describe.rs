@@ -1,4 +1,4 @@
-//! `DescribeProducers`, `DescribeTransactions` and `ListTransactions`.
+//! Handles `DescribeProducers`, `DescribeTransactions` and `ListTransactions`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use tidegate_kafka::errors;
 use tidegate_kafka::names::{self, Partitions};
 use tidegate_types::{Offset, Timestamp};
 
-/// Kafka's states. No transactional id has one of the last two.
+/// Kafka's transaction states. The last two never occur here.
 const STATES: [&str; 8] = [
     "Empty",
     "Ongoing",

@@ -1,4 +1,5 @@
-//! Producer ids and transactions. The version of each request says whether its client keeps its epoch.
+//! Handles Kafka's requests for producer ids and transactions. The request version tells whether the client keeps its
+//! producer epoch across transactions.
 
 mod coordinator;
 mod describe;

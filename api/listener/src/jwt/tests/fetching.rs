@@ -1,4 +1,4 @@
-//! When keys are fetched, and what a bad provider leads to.
+//! Tests when keys are fetched, and how the node handles a faulty provider.
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -52,7 +52,7 @@ async fn an_unknown_key_causes_one_fetch() {
     assert_eq!(provider.requests(), 3);
 }
 
-/// A regular fetch that began before a rotation does not decide about the new key.
+/// A scheduled fetch that started before a key rotation does not cause the new key to be rejected.
 #[tokio::test]
 async fn a_fetch_in_progress_may_be_too_old() {
     let old = Signer::new("old");
@@ -70,7 +70,7 @@ async fn a_fetch_in_progress_may_be_too_old() {
     assert_outcome(waiting.await, "corp/alice");
 }
 
-/// A bad answer removes no key. Unknown keys cannot be judged until a good answer arrives.
+/// A bad response removes no key. Tokens with unknown keys cannot be verified until a good response arrives.
 #[tokio::test]
 async fn known_keys_outlast_a_bad_provider() {
     let known = Signer::new("known");
@@ -97,7 +97,7 @@ async fn known_keys_outlast_a_bad_provider() {
     assert_outcome(issuers.verify(&unknown.token()).await, "corp/alice");
 }
 
-/// A provider that never answers holds a limited number of requests for a limited time.
+/// A provider that never responds holds a limited number of requests for a limited time.
 #[tokio::test]
 async fn a_silent_provider() {
     let token = Signer::new("a").token();

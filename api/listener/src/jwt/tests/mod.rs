@@ -1,4 +1,4 @@
-//! Tests with generated keys, a provider whose answers are set by the test, and a manual clock.
+//! JWT tests with generated keys, a fake provider and a manual clock.
 
 mod fetching;
 mod recorded;
@@ -118,7 +118,7 @@ struct Served {
     /// Status and body by path. The body of a redirect is its target.
     answers: HashMap<String, (u16, String)>,
     requests: usize,
-    /// Whether answers wait. They have the content of the moment of the request.
+    /// Whether responses are held back. Their content is fixed when the request arrives.
     is_held: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Documents and tokens of real identity providers (`tests/fixtures/identity-providers`).
+//! Tests with documents and tokens recorded from real identity providers (`tests/fixtures/identity-providers`).
 
 use super::*;
 

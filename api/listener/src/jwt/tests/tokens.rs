@@ -1,4 +1,4 @@
-//! Which tokens are accepted, and whom they name.
+//! Tests which tokens are accepted, and which principal they identify.
 
 use super::*;
 

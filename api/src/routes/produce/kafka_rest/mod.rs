@@ -1,8 +1,8 @@
-//! Producing as senders do it that are made for the Kafka REST proxy, version 2
+//! Produce routes that are compatible with version 2 of the Kafka REST proxy's API
 //! (<https://github.com/confluentinc/kafka-rest>).
 //!
-//! The requests, the responses and the field `error_code` are those of the proxy. The statuses are the node's: the
-//! proxy also answers 200 if records were not written, and most senders look at the status only.
+//! Requests, responses and `error_code` follow the proxy. Status codes do not, because the proxy returns 200 even if
+//! records were not written, and most senders check only the status.
 
 mod write;
 
@@ -34,7 +34,8 @@ use crate::state::ApiState;
 const JSON: &str = "application/vnd.kafka.json.v2+json";
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
 
-/// The media types of requests. Version 1 has the same fields, and some senders still name it by default.
+/// The accepted Kafka REST proxy media types. Version 1 is included because it has the same fields, and some clients
+/// still send it by default.
 const FORMS: [(&str, EmbeddedForm); 8] = [
     (JSON, EmbeddedForm::Json),
     (BINARY, EmbeddedForm::Binary),
@@ -68,7 +69,7 @@ struct KafkaRestRequest {
 #[schema(example = json!({"key": "u1", "value": {"total": 10}}))]
 #[expect(dead_code, reason = "read by hand; the struct is its schema")]
 struct KafkaRestRecord {
-    /// The key: any JSON. A string stands for its text. `null` is no key.
+    /// The key: any JSON. A string is stored without its quotes. `null` means no key.
     #[schema(value_type = Value, required = false)]
     key: Option<Value>,
     /// The value: any JSON, whose bytes are stored exactly as received. `null` is a tombstone.
@@ -106,9 +107,9 @@ struct KafkaRestHeader {
 struct KafkaRestResponse {
     /// One entry for each record, in the order of the request.
     offsets: Vec<KafkaRestOffset>,
-    /// Always `null`, because the node has no schemas.
+    /// Always `null`, because Tidegate has no schema registry.
     key_schema_id: Value,
-    /// Always `null`, because the node has no schemas.
+    /// Always `null`, because Tidegate has no schema registry.
     value_schema_id: Value,
 }
 
@@ -128,7 +129,7 @@ struct NamesQuery {
 
 /// List the names of topics
 ///
-/// Some senders for the Kafka REST proxy send this request before they produce. Other clients use `listTopics`.
+/// Some Kafka REST proxy clients send this request before they produce. Other clients should use `listTopics`.
 #[utoipa::path(
     get, path = "/topics", operation_id = "kafkaRestListTopics", tag = "kafka-rest", params(NamesQuery),
     responses((status = 200, description = "The names", body = KafkaRestTopics, content_type = "application/vnd.kafka.v2+json"))
@@ -151,10 +152,10 @@ async fn list_names(state: ApiState, Query(query): Query<NamesQuery>) -> Result<
     Ok(response)
 }
 
-/// Produce records as for the Kafka REST proxy
+/// Produce records (Kafka REST proxy API)
 ///
-/// For senders that are made for version 2 of that proxy. Other clients use `produceRecords`. With the media type
-/// `application/vnd.kafka.binary.v2+json`, keys and values are base64.
+/// For clients of version 2 of the Kafka REST proxy's API. Other clients should use `produceRecords`. With the media
+/// type `application/vnd.kafka.binary.v2+json`, keys and values are base64.
 #[utoipa::path(
     post, path = "/topics/{topic}", operation_id = "kafkaRestProduce", tag = "kafka-rest", params(TopicPath, KeyHeader),
     request_body(content = KafkaRestRequest, content_type = "application/vnd.kafka.json.v2+json"),
@@ -172,7 +173,7 @@ async fn produce(
     produce_records(&state, &topic, None, request).await
 }
 
-/// Produce records to a partition as for the Kafka REST proxy
+/// Produce records to a partition (Kafka REST proxy API)
 ///
 /// Like `kafkaRestProduce`, but with the partition in the path.
 #[utoipa::path(
@@ -226,7 +227,7 @@ async fn produce_records(
     Ok((ignored, finish(pending, timeout).await?).into_response())
 }
 
-/// The form of keys and values by the content type.
+/// Determines from the content type whether keys and values are JSON or base64.
 ///
 /// # Errors
 /// 415 `unsupported-media-type`.
@@ -235,7 +236,7 @@ fn embedded_form(headers: &HeaderMap) -> Result<EmbeddedForm, ApiError> {
         return Ok(EmbeddedForm::Unstated);
     };
     FORMS.iter().find(|(known, _)| *known == essence).map(|(_, form)| *form).ok_or_else(|| {
-        let detail = "this path takes JSON and base64; Avro, Protobuf and JSON Schema need a schema registry, which the node does not have";
+        let detail = "this path accepts JSON and base64; Avro, Protobuf and JSON Schema need a schema registry, which the node does not have";
         ApiError::new(ErrorCode::UnsupportedMediaType, detail).with("supported", vec![JSON, BINARY])
     })
 }

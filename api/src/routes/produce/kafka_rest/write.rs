@@ -1,4 +1,4 @@
-//! Writes the records of one request for the Kafka REST proxy, and its response.
+//! Writes the records of a Kafka REST proxy request, and builds the response in the proxy's format.
 
 use std::time::Duration;
 
@@ -24,12 +24,12 @@ use crate::request::{Handling, IgnoredFields};
 
 /// The media type of responses.
 pub(super) const ANSWER: HeaderValue = HeaderValue::from_static("application/vnd.kafka.v2+json");
-/// Records of one request. The response takes about 75 bytes for each of them.
+/// The maximum number of records in one request. The response takes about 75 bytes for each.
 const RECORDS_MAX: usize = 100_000;
-/// The proxy's code for a record that can be sent again.
+/// The Kafka REST proxy's error code for a record that can be retried.
 const RETRIABLE: u16 = 50003;
 
-/// A request that has arrived.
+/// A Kafka REST proxy produce request whose body has been received.
 #[derive(Debug)]
 pub(super) struct ReceivedRequest {
     pub(super) body: Bytes,
@@ -39,10 +39,10 @@ pub(super) struct ReceivedRequest {
 }
 
 impl ReceivedRequest {
-    /// Reads and checks all records, then queues them.
+    /// Parses and validates all records, then submits them to their partitions.
     ///
     /// # Errors
-    /// Nothing is written.
+    /// The request was rejected, and nothing is written.
     pub(super) fn submit(
         &self,
         gateway: &Gateway,
@@ -52,7 +52,7 @@ impl ReceivedRequest {
         let text = utf8(&self.body)?;
         let partition = options.partition;
         let mut produce = gateway.produce(topic, ProduceOptions { divisible_records: Some(RECORDS_MAX), ..options })?;
-        // The same records in another form, or for another partition, are another request.
+        // For deduplication, the same records in another format or for another partition are a different request.
         produce.add_content(if self.form == EmbeddedForm::Binary { b"binary" } else { b"json" });
         produce.add_content(&partition.map_or(u64::MAX, |partition| partition.get().into()).to_be_bytes());
         produce.add_content(&self.body);
@@ -80,13 +80,13 @@ pub(super) async fn finish(pending: PendingProduce, timeout: Duration) -> Result
     headers.add(&produced);
     let receipt = |part: &PartitionResult| part.receipt.ok_or(Error::WriteOutcomeUnknown);
     let partitions: Vec<_> = produced.partitions.iter().map(|part| (part.partition, receipt(part))).collect();
-    let mut answer = b"{\"offsets\":".to_vec();
-    put_offsets(&mut answer, &outcomes_of(&partitions, &produced.records));
-    answer.extend_from_slice(b",\"key_schema_id\":null,\"value_schema_id\":null}\n");
-    Ok((headers.into_headers(), [(CONTENT_TYPE, ANSWER)], answer).into_response())
+    let mut response = b"{\"offsets\":".to_vec();
+    put_offsets(&mut response, &outcomes_of(&partitions, &produced.records));
+    response.extend_from_slice(b",\"key_schema_id\":null,\"value_schema_id\":null}\n");
+    Ok((headers.into_headers(), [(CONTENT_TYPE, ANSWER)], response).into_response())
 }
 
-/// The problem of a request that is not written, or only in part. Then `offsets` has the outcome of each record.
+/// The error for a failed request. After a partial write, `offsets` gives the outcome of each record.
 fn problem(error: ProduceError) -> ApiError {
     let ProduceError::Partial(partial) = &error else { return produce_problem(error, Form::Envelope) };
     let mut offsets = Vec::new();
@@ -95,10 +95,10 @@ fn problem(error: ProduceError) -> ApiError {
         .with("offsets", serde_json::from_slice::<Value>(&offsets).unwrap_or_default())
 }
 
-/// What is known of a record.
+/// Whether a record was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
-    /// It is written. A partition does not know the offsets of old duplicates.
+    /// The record was written. The offset is `None` for a deduplicated retry whose original offset is no longer known.
     Written(PartitionIndex, Option<u64>),
     Failed(SideEffects),
 }

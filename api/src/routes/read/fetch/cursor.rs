@@ -1,4 +1,4 @@
-//! A fetch that begins at a cursor. A page has no place for a gap, so a gap is an error.
+//! Starts a fetch from a live stream's cursor. A fetch response cannot report a gap, so a gap is returned as an error.
 
 use std::sync::Arc;
 
@@ -9,20 +9,22 @@ use tidegate_types::{ErrorCode, Offset, PartitionIndex};
 use crate::error::ApiError;
 use crate::live::start::read_cursor;
 
-/// The position of a cursor in one partition.
+/// Where a fetch starts in a partition when the client passes a cursor, the resume token of a live stream.
 pub(super) struct CursorStart {
     log: LogHandle,
     history: Arc<TopicHistory>,
     /// The offset in the cursor.
     requested: Offset,
-    /// The offset at which its reader continues.
+    /// The offset at which reading actually continues.
     pub(super) next: Offset,
     tombstone_horizon: Offset,
 }
 
 impl CursorStart {
+    /// Decodes the client's cursor, and finds the offset at which to resume in this partition.
+    ///
     /// # Errors
-    /// 400 `invalid-cursor`, or why the partition is closed.
+    /// 400 `invalid-cursor`, or the error from opening the partition's log.
     pub(super) async fn find(
         gateway: &Gateway,
         topic: &Topic,
@@ -56,10 +58,11 @@ impl CursorStart {
         })
     }
 
-    /// Checks a page that ends at `end`.
+    /// Checks that a fetch from the client's cursor up to `end` has no gap: the log was not truncated below the cursor,
+    /// a restore from backup left out none of the offsets, and compaction removed no tombstone that the client needs.
     ///
     /// # Errors
-    /// 416 `offset-out-of-range` if a stream would report a gap, unless the client has chosen another `reset`.
+    /// 416 `offset-out-of-range` if records are missing, unless `reset` tells the fetch to continue.
     pub(super) fn check(&self, reset: OffsetReset, end: Offset) -> Result<(), ApiError> {
         let hole = self.history.holes(self.log.id().partition, self.next).first().filter(|hole| hole.start < end);
         let (reason, detail) = match hole {
@@ -69,7 +72,7 @@ impl CursorStart {
                 ("missing", format!("the backup of the topic lacked the offsets {} up to {}", hole.start, hole.end))
             }
             None if self.log.tombstone_horizon()? <= self.next.max(self.tombstone_horizon) => return Ok(()),
-            None => ("compacted", "tombstones after the cursor were removed".to_owned()),
+            None => ("compacted", "tombstones after the cursor were removed by compaction".to_owned()),
         };
 
         let readable = self.log.readable()?;

@@ -1,6 +1,6 @@
-//! Reading records: a page as JSON, one value as it was produced, and stored batches.
+//! The fetch routes, which return a page of JSON records, a single raw value, or stored batches.
 //!
-//! The request holds the position, so a client can repeat it if the response was lost.
+//! Each request carries its own position, so a client can retry if the response is lost.
 
 mod cursor;
 mod page;
@@ -41,8 +41,8 @@ const LOG_START_OFFSET: HeaderName = HeaderName::from_static("log-start-offset")
 const CAUGHT_UP: HeaderName = HeaderName::from_static("caught-up");
 const LEADER_EPOCH: HeaderName = HeaderName::from_static("leader-epoch");
 const PREFERRED_REPLICA: HeaderName = HeaderName::from_static("preferred-replica");
-/// Records below the high watermark do not change, but a new topic may get the same name. A cache has to compare the
-/// tag with each use.
+/// Makes caches revalidate on every use. Records below the high watermark do not change, but the topic may be recreated
+/// under the same name.
 const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
@@ -56,9 +56,9 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Fetch records
 ///
-/// Returns records of one partition, in order. With `max_wait_ms`, the request waits for new records. If none arrive,
-/// the response has no records, and `next_offset` is the start offset. Values are returned in the shape in which they
-/// were produced.
+/// Returns records from one partition, in offset order. With `max_wait_ms`, the request waits for new records. If none
+/// arrive, the response is empty and `next_offset` is the requested start offset. Values are returned as they were
+/// produced: as JSON, text or base64.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "fetchRecords", tag = "records",
     params(PartitionPath, FetchQuery),
@@ -66,7 +66,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         (status = 200, description = "The records, possibly none", body = FetchResponse, headers(
             ("Next-Offset" = u64, description = "The offset for the next request"),
             ("High-Watermark" = u64, description = "The high watermark: records below it are acknowledged"),
-            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset. Absent while the leader does not know its end"),
+            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset. Absent while the leader does not know where the partition ends"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
             ("Caught-Up" = bool, description = "Whether all readable records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
@@ -102,7 +102,7 @@ pub(crate) async fn fetch_records(
         start.check(fetch.reset, start.next)?;
         fetch.position = StartPosition::Offset(start.next.get());
     }
-    // Each offset is then one record of the page. Later batches would be verified for nothing.
+    // Without a filter or compaction, each offset is one record, so avoid verifying batches that cannot fit.
     if page_limits.filter.is_none() && !topic.config.cleanup_policy.compact {
         fetch.limits.max_offsets = Some(page_limits.max_records as u64);
     }
@@ -122,7 +122,7 @@ pub(crate) async fn fetch_records(
     let mut headers = position_headers(&topic, &fetched, page.next_offset);
     headers.extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
     if of_token.is_some() {
-        // A browser would show its next user the same page.
+        // The page depends on the token's filter, so a browser must not cache it for its next user.
         headers.remove(ETAG);
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
@@ -172,7 +172,7 @@ async fn fetch_value(
         isolation: Isolation::Committed,
     };
     let mut fetched = gateway.fetch(&topic, path.partition, one_batch()).await?;
-    // An empty result has the offsets from after its read. The record may have become readable in between.
+    // The offsets in an empty result are taken after the read, so the record may have become readable meanwhile.
     if fetched.next_offset == fetched.start && fetched.start < fetched.last_stable {
         fetched = gateway.fetch(&topic, path.partition, one_batch()).await?;
     }
@@ -193,7 +193,7 @@ async fn fetch_value(
     };
     let found = gateway.compute(work, find).await??;
     let (found, permit) = found.ok_or_else(|| {
-        ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get())
+        ApiError::new(ErrorCode::RecordNotFound, "no record exists at that offset").with("offset", offset.get())
     })?;
     let mut headers = write_value::headers(&found);
     headers.insert(CACHE_CONTROL, REVALIDATE);
@@ -221,7 +221,7 @@ async fn fetch_value(
         (status = 200, description = "The batches, possibly none", body = RawBytes, content_type = "application/vnd.tidegate.batches", headers(
             ("Next-Offset" = u64, description = "The offset for the next request"),
             ("High-Watermark" = u64, description = "The high watermark: records below it are acknowledged"),
-            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset. Absent while the leader does not know its end"),
+            ("Last-Stable-Offset" = u64, description = "No transaction is open below this offset. Absent while the leader does not know where the partition ends"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
             ("Caught-Up" = bool, description = "Whether all readable records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
@@ -275,7 +275,7 @@ fn preferred_replica(
     Some((PREFERRED_REPLICA, number_value(node.get())))
 }
 
-/// The response with stored batches of so many bytes, unless the client has them.
+/// Builds the response for stored batches, or 304 if the client's cached copy is current.
 fn batches_response<T>(
     gateway: &Gateway,
     topic: &Topic,
@@ -292,8 +292,8 @@ fn batches_response<T>(
     respond(headers, fetched.batches)
 }
 
-/// The number of stored bytes below `next`, where the page ends. Only whole batches have a length, so the share is
-/// estimated by offsets.
+/// Estimates the on-disk size of the fetched records below offset `next`. The estimate is proportional to the number of
+/// offsets, because only whole batches have a known size.
 fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
     let bytes = fetched.batches.len() as u64;
     // A batch begins with its first offset.
@@ -305,8 +305,8 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
     bytes.saturating_mul(returned).checked_div(read).unwrap_or(bytes)
 }
 
-/// The offsets around a page. A page before the last record gets a tag, because it stays the same, unless the topic
-/// is compacted.
+/// The headers with the partition's offsets. If the topic is not compacted and the response ends before the partition's
+/// last readable record, its records cannot change, so it also gets an `ETag`.
 fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
     // The router and the middleware add their headers to this map.
     let mut headers = HeaderMap::with_capacity(24);
@@ -330,9 +330,9 @@ fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset)
     headers
 }
 
-/// A weak tag: the same records may come with other headers, such as the high watermark.
-/// In another epoch, other records may have the same offsets. With another `value.encoding`, the same records have
-/// another shape.
+/// Builds an `ETag`. It is weak because headers such as the high watermark can differ for the same records. It includes
+/// the leader epoch, because offsets can be reused in another epoch, and `value.encoding`, which changes how records
+/// are represented.
 fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
     let encoding = match topic.config.value_encoding {
         Encoding::Unknown => "",
@@ -344,7 +344,7 @@ fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
     HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")) // It has digits, letters and hyphens only.
 }
 
-/// Whether the client already has the response with this tag.
+/// Whether the request's `If-None-Match` matches the response's `ETag`, so that 304 can be returned.
 fn is_known(request: &HeaderMap, response: &HeaderMap) -> bool {
     response.get(ETAG).is_some_and(|tag| etag_matches(request, tag))
 }

@@ -1,4 +1,4 @@
-//! A page of records as JSON, made from the stored batches of one partition.
+//! Builds a page of JSON records from the stored batches of one partition.
 
 use tidegate_cluster::{Fetched, Gateway, Limit, Permit};
 use tidegate_types::{Encoding, Offset};
@@ -7,7 +7,7 @@ use crate::error::ApiError;
 use crate::records::json_text::put_integer;
 use crate::records::write_page::{PageLimits, PageWriter};
 
-/// A page as JSON.
+/// The records of one fetch response, serialized as JSON.
 #[derive(Debug)]
 pub(super) struct Page {
     /// The body, a [`FetchResponse`](crate::records::schemas::FetchResponse).
@@ -16,11 +16,11 @@ pub(super) struct Page {
     pub(super) records: usize,
     /// The offset at which the next page begins.
     pub(super) next_offset: Offset,
-    /// Counts the memory of the body.
+    /// The memory reservation for `body`.
     pub(super) permit: Permit,
 }
 
-/// Writes a page of the records in `fetched`. `admission` counts the memory of the page and of unpacked batches.
+/// Serializes the records in `fetched` as a JSON response, reserving memory from the limit `admission`.
 ///
 /// # Errors
 /// As [`PageWriter::write_partition`].
@@ -54,8 +54,8 @@ pub(super) fn write(
     Ok(Page { body: out, records, next_offset, permit })
 }
 
-/// How long the client should wait before the next request, in ms. A stopping node answers all waiting requests at
-/// once, so it spreads their return over a second.
+/// How long the client should wait before its next request, in ms. A stopping node completes all waiting requests at
+/// once, so it spreads the clients' next requests over one second.
 pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
     if !gateway.is_draining() {
         return 0;
@@ -157,7 +157,7 @@ mod tests {
         assert_eq!((error.code(), &error.extras()["offset"]), (ErrorCode::CorruptLog, &Value::from(11)));
     }
 
-    /// The partition has checked these batches when it read them.
+    /// Batches whose checksum was verified when they were read from the log are not verified again.
     #[test]
     fn a_checksum_is_computed_once() {
         const CHECKSUM_POSITION: usize = 17;
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(offsets(&write(&Fetched { is_verified: true, ..unverified }, &LIMITS).unwrap()), [10]);
     }
 
-    /// The memory of a page and of its unpacked batches is counted before it is used, and given back with the page.
+    /// Memory for a page and its decompressed batches is reserved before use, and released with the page.
     #[test]
     fn memory_is_counted_before_it_is_used() {
         let plain = vec![b'x'; 500_000];
@@ -190,7 +190,7 @@ mod tests {
         }
     }
 
-    /// A text that grows by its escapes is counted as it grew, and the page ends where there is no more memory.
+    /// The bytes added by JSON escaping count against the memory limit, and a response ends early at that limit.
     #[test]
     fn pages_end_where_the_memory_ends() {
         let grows = [1; 50_000]; // Each byte becomes six.

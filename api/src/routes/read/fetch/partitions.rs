@@ -1,4 +1,4 @@
-//! Reading several partitions with one request, and one wait for all of them.
+//! The route that fetches from several partitions in one request, with a single wait for all of them.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::schemas::groups::{PartitionPosition, parse_partition};
 use crate::schemas::offsets::End;
 use crate::state::ApiState;
 
-/// Partitions that a request can name.
+/// The maximum number of partitions in one request.
 pub(in crate::routes) const PARTITIONS_MAX: usize = 10_000;
 
-/// The longest wait of a request that has left out a partition. The next request may find that it has a leader again.
+/// The maximum wait of a request that skipped a leaderless partition, so that the next request can find a new leader.
 const OFFLINE_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -44,7 +44,7 @@ with_filter_fields! {
         /// The partitions, each at most once. To continue, send the `partitions` of the last response.
         #[schema(min_items = 1, max_items = 10_000)]
         partitions: Vec<PartitionStart>,
-        /// The reaction to an offset that is out of range, as in `fetchRecords`.
+        /// What to do if an offset is out of range, as in `fetchRecords`.
         #[schema(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
         offset_reset: Option<String>,
         /// Maximum number of records.
@@ -59,7 +59,7 @@ with_filter_fields! {
         /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
         #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
         max_wait_ms: Option<u64>,
-        /// The shape of the values, as in `fetchRecords`.
+        /// How record values are represented (`auto`, `json`, `text` or `base64`), as in `fetchRecords`.
         #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
         encoding: Option<ValueShape>,
         /// `read_committed` (the default) or `read_uncommitted`, as in `fetchRecords`.
@@ -80,7 +80,7 @@ struct PartitionStart {
     /// The offset of the next record.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     next_offset: Option<u64>,
-    /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
+    /// Start at the `earliest` record, or at the end (`latest`), to get only new records.
     #[schema(value_type = Option<String>, nullable = false, pattern = "^(earliest|latest)$")]
     at: Option<End>,
 }
@@ -95,21 +95,20 @@ struct PartitionStart {
 struct FetchedPartitions {
     /// The records, ordered by offset in each partition. Empty if none arrived in time.
     records: Vec<FetchedRecord>,
-    /// The partitions of the request, with the offsets for the next one.
+    /// The requested partitions, with the offsets for the next request.
     partitions: Vec<PartitionPosition>,
     /// Whether all partitions are read up to their last readable record.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,
-    /// With a filter: the number of records that it has seen.
+    /// With a filter: the number of records scanned.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is
-    /// missing.
+    /// With a filter: the number of records for which the expression failed, for example because a field is missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
-    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the
-    /// next request to go on.
+    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan
+    /// reached its time or byte limit; send the next request to continue.
     #[schema(nullable = false)]
     stopped_by: Option<String>,
 }
@@ -124,10 +123,10 @@ struct TrailingFields {
 
 /// Fetch records of several partitions
 ///
-/// Returns records of up to 10,000 partitions, in order in each partition. With `max_wait_ms`, the request waits until
-/// one of them has new records. The request changes nothing, so it can be repeated. A partition without a leader keeps
-/// its `next_offset` while the others go on, and `caught_up` is false. If a partition cannot be read for another
-/// reason, the response is an error that names it.
+/// Returns records from up to 10,000 partitions, in offset order within each partition. With `max_wait_ms`, the request
+/// waits until any of them has new records. The request changes nothing, so it is safe to retry. A partition without a
+/// leader is skipped: its `next_offset` stays the same, and `caught_up` is false. If a partition cannot be read for any
+/// other reason, the response is an error that names the partition.
 #[utoipa::path(
     post, path = "/v1/fetch", operation_id = "fetchPartitions", tag = "records",
     request_body(content = FetchPartitions, content_type = "application/json"),
@@ -176,7 +175,8 @@ async fn fetch_partitions(
     page::respond(gateway, fetched, page_limits, ignored, rest).await
 }
 
-/// Takes out the partitions that have an offset and no leader, unless no other one would be left.
+/// Removes from a fetch the leaderless partitions that were requested by offset, and returns them, so that the other
+/// partitions can still be read. Removes nothing if no partition would remain.
 fn take_offline(gateway: &Gateway, from: &mut Vec<(TopicPartition, StartPosition)>) -> HashMap<TopicPartition, Offset> {
     let kept_offset = |(partition, start): &(TopicPartition, StartPosition)| match start {
         StartPosition::Offset(offset) if gateway.is_offline(partition) => {
@@ -220,14 +220,14 @@ impl FetchPartitions {
             let pointer = format!("/partitions/{index}");
             let partition = parse_partition(&start.topic, start.partition, &pointer)?;
             if !seen.insert(partition.clone()) {
-                return Err(ApiError::invalid(pointer, "duplicate", "each partition is given once"));
+                return Err(ApiError::invalid(pointer, "duplicate", "a partition must not be listed twice"));
             }
             let position = match (start.next_offset, start.at) {
                 (Some(_), Some(_)) => {
                     return Err(ApiError::invalid(
                         pointer,
                         "at-most-one-of",
-                        "at most one of next_offset and at is given",
+                        "specify at most one of next_offset and at",
                     ));
                 }
                 (Some(offset), None) => StartPosition::Offset(offset),
@@ -240,7 +240,7 @@ impl FetchPartitions {
     }
 }
 
-/// The limits of a page, from the fields of a JSON body.
+/// Validates the limits on a fetch response, such as `max_records`, that are given in a JSON request body.
 ///
 /// # Errors
 /// 422 `validation-failed`.
@@ -262,7 +262,7 @@ pub(in crate::routes) fn body_page_limits(
     })
 }
 
-/// The `max_wait_ms` of a JSON body.
+/// Validates the `max_wait_ms` field of a JSON request body.
 ///
 /// # Errors
 /// 422 `validation-failed`.

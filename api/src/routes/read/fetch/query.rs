@@ -24,7 +24,7 @@ impl From<End> for StartPosition {
     }
 }
 
-/// Which records of transactions a reader gets.
+/// The isolation level, which determines the transactional records that a reader sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum IsolationName {
@@ -52,20 +52,20 @@ with_filter_fields! {
     #[into_params(parameter_in = Query)]
     #[serde(default)]
     pub(crate) struct FetchQuery {
-        /// Begin at this offset.
+        /// Start at this offset.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         offset: Option<u64>,
-        /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+        /// Start at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         timestamp: Option<i64>,
-        /// Begin this number of records before the end.
+        /// Start this many records before the end.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         tail: Option<u64>,
-        /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
+        /// Start at the `earliest` record, or at the end (`latest`), to get only new records.
         #[param(inline, nullable = false)]
         at: Option<End>,
-        /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the
-        /// end (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
+        /// What to do if the offset is out of range: return an `error`, or start at the `earliest` record, at the end
+        /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
         #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
         offset_reset: Option<String>,
         /// Maximum number of records.
@@ -80,11 +80,11 @@ with_filter_fields! {
         /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
         #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
         max_wait_ms: Option<u64>,
-        /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the
-        /// value allows it.
+        /// How values are represented: `auto` (default) as they were produced, or as `json`, `text` or `base64` where
+        /// the value allows it.
         #[param(inline, nullable = false)]
         encoding: Option<ValueShape>,
-        /// Begin where this cursor of a live stream is in the partition.
+        /// Start at this partition's position in a cursor from a live stream.
         #[param(nullable = false)]
         pub(super) cursor: Option<String>,
         ..FilterFields,
@@ -104,19 +104,19 @@ with_filter_fields! {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct FetchBatchesQuery {
-    /// Begin with the batch that contains this offset.
+    /// Start with the batch that contains this offset.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     offset: Option<u64>,
-    /// Begin with the batch that contains the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    /// Start with the batch that contains the first record with at least this timestamp, in ms since 1970-01-01 UTC.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     timestamp: Option<i64>,
-    /// Begin this number of records before the end.
+    /// Start this many records before the end.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     tail: Option<u64>,
-    /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
+    /// Start at the `earliest` record, or at the end (`latest`), to get only new records.
     #[param(inline, nullable = false)]
     at: Option<End>,
-    /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end
+    /// What to do if the offset is out of range: return an `error`, or start at the `earliest` record, at the end
     /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
     #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
     offset_reset: Option<String>,
@@ -142,7 +142,7 @@ pub(in crate::routes) const MAX_RECORDS_DEFAULT: usize = 500;
 pub(in crate::routes) const MAX_BYTES_DEFAULT: usize = 1 << 20;
 
 impl FetchQuery {
-    /// The request, and the page that its answer is written to. `of_token` is the filter of the caller's token.
+    /// Converts the query to a fetch request and page limits. `of_token` is the filter in the caller's token.
     ///
     /// # Errors
     /// 400 `malformed-parameter`, 422 `validation-failed`.
@@ -160,7 +160,7 @@ impl FetchQuery {
             return Err(ApiError::invalid(
                 "?cursor",
                 "at-most-one-of",
-                "a cursor is given without offset, timestamp, tail and at",
+                "a cursor cannot be combined with offset, timestamp, tail or at",
             ));
         }
         let batches = FetchBatchesQuery {
@@ -183,7 +183,7 @@ impl FetchQuery {
 }
 
 impl FetchBatchesQuery {
-    /// The request.
+    /// Converts the query to a fetch request.
     ///
     /// # Errors
     /// 400 `malformed-parameter`, 422 `validation-failed`.
@@ -225,15 +225,15 @@ impl FetchBatchesQuery {
             return Err(ApiError::invalid(
                 "?offset",
                 "at-most-one-of",
-                "at most one of offset, timestamp, tail and at is given",
+                "specify at most one of offset, timestamp, tail and at",
             ));
         }
         Ok(position)
     }
 }
 
-/// The values that [`parse_reset`] reads.
-pub(super) const RESETS: &str = "it is one of error, earliest, latest and duration:PT1H";
+/// The error message for an invalid `offset_reset`, which lists the accepted values.
+pub(super) const RESETS: &str = "must be one of error, earliest, latest and duration:PT1H";
 
 /// Reads an `offset_reset`. Without one, an offset that is out of range is an error.
 pub(super) fn parse_reset(text: Option<&str>) -> Option<OffsetReset> {

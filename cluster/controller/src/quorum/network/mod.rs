@@ -1,7 +1,7 @@
-//! Raft's calls between nodes, over [`tidegate_cluster::peer`]: the client, and the answers.
+//! Sends and handles Raft's RPCs between nodes, over [`tidegate_cluster::peer`].
 //!
-//! Both nodes of a call must have the stores that the membership names. A node that has lost its store has lost its
-//! votes. Other nodes therefore ignore its messages and send it none until it is replaced.
+//! The store ids of both nodes must match the membership. A node that has lost its store has forgotten its votes, so
+//! other nodes ignore its messages and send it none until it is replaced.
 
 use std::fmt;
 use std::future::Future;
@@ -74,12 +74,12 @@ enum AppendEntriesReply {
     HigherVote { vote: VoteRecord },
 }
 
-/// The head of a part of a snapshot. The data follows it.
+/// The header of one part of a snapshot. The data follows it.
 #[derive(Serialize, Deserialize)]
 struct SnapshotCall {
     vote: VoteRecord,
     snapshot: SnapshotRecord,
-    /// The number of bytes in the parts before this one.
+    /// The byte offset of this part within the snapshot.
     position: usize,
     is_last: bool,
 }
@@ -96,7 +96,7 @@ struct PartialSnapshot {
 }
 
 impl SnapshotInbox {
-    /// Adds a part. Returns the data after the last one.
+    /// Adds a part. Returns the whole snapshot if this was the last part.
     fn add(&self, call: &SnapshotCall, part: &[u8]) -> Result<Option<Vec<u8>>, PeerError> {
         let mut inbox = self.0.lock();
         if call.position == 0 {
@@ -122,7 +122,7 @@ struct SnapshotReply {
     vote: VoteRecord,
 }
 
-/// Creates a client for each member.
+/// The factory from which openraft gets an RPC client for each quorum member.
 #[derive(Debug, Clone)]
 pub(super) struct Network {
     pub(super) me: NodeIdentity,
@@ -133,7 +133,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// The client for a member.
+    /// Returns the RPC client for a quorum member.
     pub(super) fn client(&self, id: u64, member: &Member) -> PeerClient {
         let to = NodeIdentity { node_id: NodeId::new(id), store_id: member.store_id };
         PeerClient { transport: Arc::clone(&self.transport), from: self.me, to, address: member.peer_address.clone() }
@@ -161,7 +161,7 @@ pub(super) struct MemberClient {
 }
 
 impl MemberClient {
-    /// Sends a snapshot in parts. Returns the member's vote.
+    /// Sends a snapshot in parts. Returns the member's current Raft vote, which shows whether it knows a newer leader.
     async fn send_snapshot(
         &self,
         vote: Vote<u64>,
@@ -203,7 +203,7 @@ pub(super) async fn ask_for_vote(
 
 type RpcError<E> = RPCError<u64, Member, E>;
 
-/// After a timeout Raft repeats the call at once. After any other error it pauses first.
+/// Converts an error for openraft, which retries immediately after a timeout and backs off after any other error.
 fn rpc_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
     match error {
         CallError::Timeout { .. } => NetworkError::new(error).into(),
@@ -223,7 +223,9 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError<RaftError<u64>>> {
         if self.contacts.is_muted() {
-            return Err(Unreachable::new(&std::io::Error::other("no majority answers this leader")).into());
+            return Err(
+                Unreachable::new(&std::io::Error::other("this leader cannot reach a majority of the voters")).into()
+            );
         }
         let call = AppendCall {
             vote: rpc.vote.into(),
@@ -294,10 +296,10 @@ impl RaftNetwork<TypeConfig> for MemberClient {
     }
 }
 
-/// Answers a call of another node's [`MemberClient`].
+/// Handles an RPC from another node's [`MemberClient`].
 ///
-/// The store of a leader is not compared with the membership: a node that is behind may know an earlier store of the
-/// same node. A node without its store never becomes a leader, because it calls no election and gets no vote.
+/// A leader's store id is not checked against the membership, because a lagging node may still know an earlier store of
+/// that leader. This is safe: a node that has lost its store starts no election and gets no vote, so it never leads.
 pub(super) async fn answer(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,
@@ -305,7 +307,7 @@ pub(super) async fn answer(
     request: &PeerRequest,
 ) -> Result<Bytes, PeerError> {
     match request.kind {
-        Kind::RaftVote if contacts.is_forked() => Err(stopped("its metadata differs from that of the controller")),
+        Kind::RaftVote if contacts.is_forked() => Err(stopped("this node's metadata differs from the controller's")),
         Kind::RaftVote => {
             let call: VoteCall = parse(&request.body)?;
             check_candidate(raft, request.from, call.last)?;
@@ -340,7 +342,8 @@ pub(super) async fn answer(
     }
 }
 
-/// Notes the call of a leader, with the ids of entries that it has. Returns whether this node knows of no later leader.
+/// Records a request from a leader, and checks the leader's log ids against the applied entries. Returns false if this
+/// node knows of a later leader.
 ///
 /// # Errors
 /// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Only a majority that has lost
@@ -362,13 +365,16 @@ fn hear_leader(
         contacts.note_fork();
     }
     if contacts.is_forked() {
-        return Err(stopped("its metadata differs from that of the controller"));
+        return Err(stopped("this node's metadata differs from the controller's"));
     }
     Ok(contacts.hear(vote) <= vote)
 }
 
-/// Refuses a member that has another store than the membership says, unless its log is longer: it may then have been
-/// replaced. Other candidates are accepted, because this node may not know of a new voter yet.
+/// Rejects a vote request from a candidate whose metadata store id differs from the id in the quorum's membership,
+/// because that node has lost its store.
+///
+/// This node's view of the membership may be outdated, so two kinds of candidate are accepted anyway: a candidate whose
+/// log is ahead of this node's log, and a candidate that the membership does not list.
 pub(super) fn check_candidate(
     raft: &Raft<TypeConfig>,
     from: NodeIdentity,

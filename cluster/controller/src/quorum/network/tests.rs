@@ -16,7 +16,7 @@ impl Transport for Granting {
     }
 }
 
-/// Never answers.
+/// Never responds.
 #[derive(Debug)]
 struct Silent;
 

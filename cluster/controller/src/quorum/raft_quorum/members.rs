@@ -37,36 +37,35 @@ impl RaftQuorum {
         }
     }
 
-    /// Whether the membership has this node with this store.
+    /// Whether the membership contains this node id with this store id.
     pub(crate) fn is_member(&self, node: NodeIdentity) -> bool {
         self.client(node.node_id).is_some_and(|client| client.to == node)
     }
 
-    /// The client for a member.
+    /// Returns the RPC client for a quorum member.
     pub(crate) fn client(&self, node: NodeId) -> Option<PeerClient> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         Some(self.network.client(node.get(), metrics.membership_config.membership().get_node(&node.get())?))
     }
 
-    /// Adds a learner, or changes the address of a member. The store of a member must not be changed by this.
+    /// Adds a learner, or changes a member's address. Must not be used to change a member's store id.
     pub(crate) async fn set_member(&self, node: NodeIdentity, peer_address: Option<String>) -> Result<(), QuorumError> {
         let nodes = BTreeMap::from([(node.node_id.get(), Member { peer_address, store_id: node.store_id })]);
         self.change(ChangeMembers::SetNodes(nodes), true).await
     }
 
-    /// Removes a learner.
     pub(crate) async fn remove_learner(&self, node: NodeId) -> Result<(), QuorumError> {
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node.get()])), true).await
     }
 
-    /// Makes these members the voters, in one joint change. The other voters become learners, or with `keep_others`
-    /// false are removed.
+    /// Makes these members the voters, in one joint-consensus change. The other voters become learners if `keep_others`
+    /// is set, and are removed otherwise.
     pub(crate) async fn set_voters(&self, voters: &BTreeSet<NodeId>, keep_others: bool) -> Result<(), QuorumError> {
         self.change(ChangeMembers::ReplaceAllVoters(voters.iter().map(|node| node.get()).collect()), keep_others).await
     }
 
-    /// Returns when the change is committed and [`RaftQuorum::members`] shows it.
+    /// Applies a membership change, and returns when it is committed and [`RaftQuorum::members`] shows it.
     async fn change(&self, change: ChangeMembers<u64, Member>, retain: bool) -> Result<(), QuorumError> {
         let change = async {
             let response =

@@ -33,7 +33,7 @@ use super::raft::{Member, TypeConfig};
 use super::raft_config::{Bootstrap, RaftConfig};
 use super::state_machine::StateMachine;
 
-/// A member of the quorum. Its node id and store id are those of its store.
+/// This node's member of the Raft quorum that replicates the cluster metadata. Its identity is read from its store.
 pub struct RaftQuorum {
     me: NodeIdentity,
     raft: Raft<TypeConfig>,
@@ -123,7 +123,7 @@ impl RaftQuorum {
         close(&self.kv).await;
     }
 
-    /// Answers a call of Raft, or a command that another member passes on.
+    /// Handles a Raft RPC, or a command that another member has forwarded.
     pub(crate) async fn answer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
         if request.to != self.me {
             return Err(PeerError::NotMe);
@@ -136,12 +136,12 @@ impl RaftQuorum {
         }
     }
 
-    /// This node, with the id of its store.
+    /// This node's id and the id of its metadata store.
     pub(crate) fn identity(&self) -> NodeIdentity {
         self.me
     }
 
-    /// The active controller, as [`QuorumMetrics::leader`], now and after each change.
+    /// Watches the active controller, as reported by [`QuorumMetrics::leader`].
     pub(crate) fn leaders(&self) -> watch::Receiver<Option<NodeId>> {
         self.elections.leaders()
     }
@@ -150,25 +150,26 @@ impl RaftQuorum {
         &self.elections.generations
     }
 
-    /// Why an older copy of a store keeps the voters from an election, if it does.
+    /// Explains why no controller can be elected, if the cause is that a voter's metadata store may have been restored
+    /// from an older copy.
     pub(crate) fn why_no_election(&self) -> Option<String> {
         self.elections.why_waiting.borrow().clone()
     }
 
-    /// Whether the controller lacks entries that this node has applied.
+    /// Whether this node's metadata history has diverged: it has applied entries that the active controller lacks.
     pub(crate) fn is_forked(&self) -> bool {
         self.network.contacts.is_forked()
     }
 
-    /// Stops following the controller, because it has another history.
+    /// Stops following the controller, because its metadata history has diverged from this node's.
     pub(crate) fn note_fork(&self) {
         self.network.contacts.note_fork();
     }
 
-    /// Waits until the store has failed. Returns the cause. Only a new start of the node helps then.
+    /// Waits until the store has failed, and returns the cause. The node must then be restarted.
     pub async fn until_failed(&self) -> String {
         let mut changes = self.raft.metrics();
-        // An error means that the last metrics are there.
+        // An error means that the channel is closed and already holds the final metrics.
         let _ = changes.wait_for(|metrics| metrics.running_state.is_err()).await;
         match self.metrics().failure {
             Some(cause) => cause,
@@ -176,17 +177,17 @@ impl RaftQuorum {
         }
     }
 
-    /// Lets the other voters elect another leader than this node.
+    /// Lets the other voters elect a different leader.
     pub(crate) fn step_aside(&self) {
         self.elections.step_aside();
     }
 
-    /// Whether the store has neither a vote nor an entry.
+    /// Whether this node's metadata store is unused: it holds neither a Raft vote nor a log entry.
     pub(crate) async fn is_empty(&self) -> Result<bool, QuorumError> {
         Ok(!self.raft.is_initialized().await.map_err(stopped)?)
     }
 
-    /// Makes a node with an empty store the only voter of a new cluster. Finishes that if it was interrupted.
+    /// Makes a node with an empty store the only voter of a new cluster, or completes an interrupted attempt to do so.
     pub(crate) async fn create_cluster(&self, cluster_id: ClusterId, secret: ClusterSecret) -> Result<(), QuorumError> {
         if self.is_empty().await? {
             let initialized = self.raft.initialize(BTreeMap::from([(self.me.node_id.get(), self.member())])).await;
@@ -206,8 +207,8 @@ impl RaftQuorum {
         Member { peer_address: self.config.peer_address.clone(), store_id: self.me.store_id }
     }
 
-    /// Makes a sole voter the leader. A node that has replaced another may find itself the sole voter in an old entry,
-    /// with the other's store: that does not count.
+    /// Makes this node the leader if it is the sole voter. The store id must match too, because a replacement node may
+    /// find its predecessor listed as the sole voter in an old entry.
     async fn resume(&self) -> Result<(), QuorumError> {
         let (role, voters, known) = self.membership_state().await?;
         let is_sole_voter =
@@ -234,8 +235,8 @@ impl RaftQuorum {
         }
     }
 
-    /// The role of this node, the voters, and this node's entry in the membership. Raft's metrics lag behind at the
-    /// start, so its state is read.
+    /// Returns this node's role, the voters, and this node's membership entry. Reads Raft's state directly, because its
+    /// metrics lag at startup.
     async fn membership_state(&self) -> Result<(ServerState, Vec<u64>, Option<Member>), QuorumError> {
         let id = self.me.node_id.get();
         let state = self.raft.with_raft_state(move |state| {

@@ -1,7 +1,7 @@
-//! Brings a command to the leader of the quorum, and waits for its result.
+//! Sends a metadata command to the quorum's leader, and waits for the result.
 //!
-//! A command is repeated only if it has certainly reached no log. Otherwise the caller gets [`QuorumError::Timeout`]
-//! and decides.
+//! A command is retried only if it certainly was not appended to any log. If it may have been appended, the caller gets
+//! [`QuorumError::Timeout`] and decides whether to retry.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{RaftQuorum, stopped};
 
-/// The pause before the next attempt to reach the leader, unless another leader is elected before.
+/// The pause before a request to the quorum's leader is retried. The pause ends early if a new leader is elected.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// A result, and the metadata version that it was decided in.
+/// The result of a proposed metadata command, and the metadata version at which it was accepted or rejected.
 #[derive(Debug, Serialize, Deserialize)]
 struct ProposalResult {
     result: CommandResult,
@@ -30,8 +30,8 @@ impl RaftQuorum {
     pub(super) async fn write(&self, command: Command) -> Result<CommandResult, QuorumError> {
         let command = &command;
         let written = async {
-            // The leader may be an older program, which cannot read the command. This node may also lag behind an
-            // upgrade.
+            // The leader may run an older release that cannot decode the command. However, this node may simply not
+            // have applied an upgrade yet.
             if self.refuse_too_new(command).is_some() {
                 self.catch_up().await?;
                 if let Some(refusal) = self.refuse_too_new(command) {
@@ -63,8 +63,7 @@ impl RaftQuorum {
         timeout(self.config.timings.propose, caught_up).await.map_err(|_| QuorumError::Timeout)?
     }
 
-    /// Runs `call` with the leader's id. Repeats it while it returns [`QuorumError::NotLeader`], for half of the time
-    /// of a command.
+    /// Runs `call` with the leader's id. Retries on [`QuorumError::NotLeader`] for up to half of the proposal timeout.
     pub(crate) async fn on_leader<T, F>(&self, call: impl Fn(NodeId) -> F) -> Result<T, QuorumError>
     where
         F: Future<Output = Result<T, QuorumError>>,
@@ -78,7 +77,7 @@ impl RaftQuorum {
                 let result = tokio::select! {
                     biased;
                     result = call(leader) => result,
-                    // A leader that is paused or cut off does not answer.
+                    // A leader that is paused or cut off does not respond.
                     _ = leaders.wait_for(|now| now.is_some_and(|now| now != leader)) => Err(QuorumError::Timeout),
                 };
                 if !matches!(result, Err(QuorumError::NotLeader { .. })) {
@@ -92,7 +91,7 @@ impl RaftQuorum {
         }
     }
 
-    /// Passes a call to the leader, whose reply is a result.
+    /// Forwards a request to the leader, and returns the leader's result.
     pub(crate) async fn pass_on<T: serde::de::DeserializeOwned>(
         &self,
         leader: NodeId,
@@ -101,7 +100,7 @@ impl RaftQuorum {
     ) -> Result<T, QuorumError> {
         let client = self.client(leader).ok_or(QuorumError::NotLeader { leader: None })?;
         match client.call_json::<Result<T, QuorumError>>(kind, call, self.config.timings.propose).await {
-            // `Stopped` must mean the store of this node.
+            // `Stopped` is reserved for a failure of this node's own store.
             Ok(Err(QuorumError::Stopped(_) | QuorumError::Start(_))) => Err(QuorumError::Timeout),
             Ok(reply) => reply,
             Err(error) if error.may_have_effect() => Err(QuorumError::Timeout),
@@ -109,6 +108,8 @@ impl RaftQuorum {
         }
     }
 
+    /// Checks that this node is the active controller.
+    ///
     /// # Errors
     /// [`QuorumError::NotLeader`] unless this node is the active controller.
     pub(crate) fn check_leading(&self) -> Result<(), QuorumError> {
@@ -123,7 +124,7 @@ impl RaftQuorum {
         Ok(json(&self.write_here(parse(&request.body)?).await))
     }
 
-    /// The refusal of a command that needs a higher cluster version than this node has applied.
+    /// Returns a rejection if the command needs a higher cluster version than this node has applied.
     fn refuse_too_new(&self, command: &Command) -> Option<ProposalResult> {
         let published = self.published.borrow();
         let rejection = command.rejection_at(published.image.cluster_version)?;
@@ -140,7 +141,8 @@ impl RaftQuorum {
 
     async fn write_here(&self, command: Command) -> Result<ProposalResult, QuorumError> {
         self.check_leading()?;
-        // Not even as a rejected command may it reach the log: an older program could not read the entry.
+        // The command must stay out of the log even if it would be rejected, because an older release could not decode
+        // the entry.
         if let Some(refusal) = self.refuse_too_new(&command) {
             return Ok(refusal);
         }

@@ -1,24 +1,24 @@
-//! How many partitions of each topic each subscriber has.
+//! Allotments: how many partitions of each topic each subscriber gets.
 //!
-//! Partitions of one topic are interchangeable, so the sticky assignor first decides these numbers, and then which
-//! partitions they are.
+//! The partitions of a topic are interchangeable, so the sticky assignor decides these counts first and chooses the
+//! actual partitions afterwards.
 
 use super::group::Member;
 
-/// The division of a topic's partitions.
+/// How one topic's partitions are divided among its subscribers.
 pub(super) struct TopicAllotments {
     /// The number of partitions that no member has.
     pub(super) free: usize,
-    /// One for each subscriber, in the order of members.
+    /// Each subscriber's partition count, in the order of the group's members.
     pub(super) allotments: Vec<Allotment>,
 }
 
-/// The part of a topic that one member has.
+/// The number of partitions of one topic that one member gets.
 pub(super) struct Allotment {
     pub(super) member: Member,
-    /// The number of partitions that the member had until now, and still can have.
+    /// The number of the topic's partitions that the member had in the previous assignment.
     pub(super) before: usize,
-    /// The number of partitions that it gets.
+    /// The number of partitions in the new assignment.
     pub(super) count: usize,
 }
 
@@ -41,12 +41,14 @@ impl TopicAllotments {
 }
 
 impl Allotment {
-    /// The number of partitions that have to move if this member gets one more: 0, or -1 if one of its own comes back.
+    /// The stickiness cost of giving this member one more partition, counted in partitions that change owner. It is -1
+    /// if the member regains a partition of its previous assignment, and otherwise 0.
     pub(super) fn moves_to_add(&self) -> isize {
         if self.count < self.before { -1 } else { 0 }
     }
 
-    /// The number of partitions that have to move if this member gets one less.
+    /// The stickiness cost of taking one partition from this member, counted in partitions that change owner. It is 1
+    /// if the member loses a partition of its previous assignment, and otherwise 0.
     pub(super) fn moves_to_remove(&self) -> isize {
         if self.count <= self.before { 1 } else { 0 }
     }

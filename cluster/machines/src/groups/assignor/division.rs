@@ -1,4 +1,4 @@
-//! Assignors without memory: `range` and `roundrobin`.
+//! The `range` and `roundrobin` assignors, which ignore the previous assignment.
 
 use super::group::{Group, Owners};
 
@@ -14,8 +14,7 @@ pub(super) fn range(group: &Group<'_>) -> Owners {
     group.topics.iter().map(|topic| cut(topic.input.partitions as usize, &topic.subscribers)).collect()
 }
 
-/// Gives the partitions of all topics to the members in turn. A member that does not subscribe to the topic is passed
-/// over.
+/// Deals the partitions of all topics to the members in turn, skipping members that do not subscribe to the topic.
 pub(super) fn round_robin(group: &Group<'_>) -> Owners {
     let mut turn = 0;
     let mut deal = |partitions: u32, subscribers: &[usize]| {

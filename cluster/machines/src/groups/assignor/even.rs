@@ -1,14 +1,14 @@
-//! The sticky assignor's numbers for a group whose members all subscribe to the same topics.
+//! Computes the sticky assignor's partition counts for a group whose members all subscribe to the same topics.
 //!
-//! The numbers of partitions of two members differ by at most one, and no assignment with this property moves fewer
-//! partitions. As far as these two rules leave a choice, each topic is spread over the members.
+//! The counts of any two members differ by at most one, and no assignment with this property moves fewer partitions.
+//! Where these two rules leave a choice, each topic is spread across the members.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::allotments::TopicAllotments;
 
-/// Divides all partitions. Every topic has the same subscribers.
+/// Decides how many partitions of each topic each member gets. All topics must have the same subscribers.
 pub(super) fn divide(topics: &mut [TopicAllotments]) {
     let Some(subscribers) = topics.first().map(|topic| topic.allotments.len()) else { return };
     let sizes: Vec<usize> = topics.iter().map(TopicAllotments::partitions).collect();
@@ -28,8 +28,8 @@ fn owned(topics: &[TopicAllotments], subscriber: usize) -> usize {
     topics.iter().map(|topic| topic.allotments[subscriber].count).sum()
 }
 
-/// How many partitions each subscriber gets. If they cannot be divided evenly, those who have more already keep one
-/// more.
+/// How many partitions each subscriber gets. If the partitions do not divide evenly, the subscribers that already have
+/// the most get one extra.
 fn quotas(topics: &[TopicAllotments], subscribers: usize, partitions: usize) -> Vec<usize> {
     let per_member = partitions / subscribers;
     let mut order: Vec<usize> = (0..subscribers).collect();
@@ -41,7 +41,7 @@ fn quotas(topics: &[TopicAllotments], subscribers: usize, partitions: usize) -> 
     quotas
 }
 
-/// Frees partitions of a subscriber, each of the topic of which it has most above an even part.
+/// Takes `count` partitions from a subscriber, each time from the topic in which it is furthest above an even split.
 fn release(topics: &mut [TopicAllotments], sizes: &[usize], subscriber: usize, count: usize) {
     let surplus = |topic: usize, owned: usize, subscribers: usize| {
         (owned * subscribers).cast_signed() - sizes[topic].cast_signed()
@@ -64,8 +64,8 @@ fn release(topics: &mut [TopicAllotments], sizes: &[usize], subscriber: usize, c
     }
 }
 
-/// Gives the free partitions of each topic to those who have the fewest of it. Large topics come last, because they can
-/// fill any gap.
+/// Gives each topic's free partitions to the subscribers that have the fewest partitions of that topic. Large topics
+/// come last, because they can fill any remaining shortfall.
 fn hand_out(topics: &mut [TopicAllotments], sizes: &[usize], missing: &mut [usize]) {
     let mut order: Vec<usize> = (0..topics.len()).filter(|topic| topics[*topic].free > 0).collect();
     order.sort_by_key(|topic| sizes[*topic]);

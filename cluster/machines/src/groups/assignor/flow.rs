@@ -1,17 +1,18 @@
-//! The sticky assignor's numbers for a group whose members subscribe to different topics.
+//! Computes the sticky assignor's partition counts for a group whose members subscribe to different topics.
 //!
-//! Partitions flow from topics to members. The cost of a flow is how uneven it is, and then how many partitions change
-//! their member. A flow has the lowest cost if no cycle of changes lowers it (cycle cancelling).
+//! This is a minimum-cost flow problem in which partitions flow from topics to members. The primary cost is imbalance,
+//! and the secondary cost is the number of partitions that change owner. A flow is optimal when no cycle of changes
+//! lowers its cost (cycle cancelling).
 
 use super::allotments::TopicAllotments;
 use super::levels;
 
-/// The most changes that are looked at, so that the time is bounded (some tenths of a second). Only a group with
-/// hundreds of members and hundreds of different subscriptions reaches it. Its assignment is complete, but could be
-/// more even or move fewer partitions.
+/// The maximum number of edges to examine, which bounds the running time to a few tenths of a second. Only a group with
+/// hundreds of members and hundreds of different subscriptions reaches this limit. Its assignment is still complete,
+/// but may be less balanced or move more partitions than the optimum.
 const STEPS_MAX: usize = 50_000_000;
 
-/// Divides all partitions. `members` is the number of members of the group.
+/// Decides how many partitions of each topic each member gets. `members` is the number of members in the group.
 pub(super) fn divide(topics: &mut [TopicAllotments], members: usize) {
     let mut loads = vec![0; members];
     for allotment in topics.iter().flat_map(|topic| &topic.allotments) {
@@ -21,20 +22,22 @@ pub(super) fn divide(topics: &mut [TopicAllotments], members: usize) {
     Network::new(topics, &mut loads).improve();
 }
 
-/// A node of the network: the members, then the topics, then the hub, through which members pass the number of
-/// partitions that they have.
+/// The index of a node in the flow network: first the members, then the topics, then one extra node, the hub. A path
+/// through the hub lowers one member's total partition count and raises another's.
 type Node = usize;
 
-/// The network of possible changes. A change from a member to a topic takes a partition, and one from a topic to a
-/// member gives one.
+/// The flow network, whose edges are the possible changes. An edge from a member to a topic takes a partition from the
+/// member, and an edge from a topic to a member gives it a partition.
 struct Network<'a> {
     topics: &'a mut [TopicAllotments],
     loads: &'a mut [usize],
-    /// The cost of the cheapest known changes that lead to each node.
+    /// The cost of the cheapest known path to each node.
     costs: Vec<isize>,
-    /// The last of these changes: its first node, and the position of the subscriber in the topic.
+    /// For each node, the last edge of its cheapest path: the edge's source node, and the subscriber's index in the
+    /// topic.
     last: Vec<Option<(Node, usize)>>,
-    /// What unevenness costs in proportion to a move: more than all moves in a cycle.
+    /// The cost of imbalance, in units of one partition move. It is high enough that balance always takes priority over
+    /// avoiding moves.
     weight: isize,
 }
 
@@ -48,7 +51,7 @@ impl<'a> Network<'a> {
         self.loads.len() + self.topics.len()
     }
 
-    /// Applies cycles of changes that lower the cost until there are none (Bellman and Ford's search).
+    /// Finds and applies negative-cost cycles until none is left (Bellman-Ford).
     fn improve(&mut self) {
         let steps: usize =
             self.topics.iter().map(|topic| 2 * topic.allotments.len()).sum::<usize>() + 2 * self.loads.len();
@@ -64,7 +67,7 @@ impl<'a> Network<'a> {
         }
     }
 
-    /// Looks at each possible change once. Returns whether it made a node cheaper.
+    /// Relaxes every edge once. Returns whether the cost of any node decreased.
     fn search(&mut self) -> bool {
         let hub = self.hub();
         let mut cheaper = false;
@@ -104,13 +107,14 @@ impl<'a> Network<'a> {
         cheaper
     }
 
-    /// The nodes on cycles of last changes. Each of these cycles lowers the cost, and they have no node in common.
+    /// Finds the nodes that lie on a cycle of cheapest-path edges (`last`). Each cycle is a set of partition moves that
+    /// improves the assignment, and no two cycles share a node.
     fn nodes_on_cycles(&self) -> Vec<Node> {
         let mut uses = vec![0; self.last.len()];
         for (from, _) in self.last.iter().flatten() {
             uses[*from] += 1;
         }
-        // No cycle leads through a node that no change starts from.
+        // A node without an outgoing edge cannot be on a cycle.
         let mut ends: Vec<Node> = (0..uses.len()).filter(|node| uses[*node] == 0).collect();
         while let Some(node) = ends.pop() {
             if let Some((from, _)) = self.last[node] {
@@ -123,7 +127,7 @@ impl<'a> Network<'a> {
         (0..uses.len()).filter(|node| uses[*node] > 0).collect()
     }
 
-    /// Makes the last change that leads to a node.
+    /// Gives a partition to a member or takes one away, as the last edge of the cheapest path to `node` specifies.
     fn apply(&mut self, node: Node) {
         let members = self.loads.len();
         let hub = self.hub();

@@ -1,4 +1,4 @@
-//! A group whose members and topics are numbered, so that assignors can use vectors.
+//! The assignors' internal view of a group. Members and topics are numbered, so that they can index vectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,9 @@ pub(super) type Owners = Vec<Vec<Member>>;
 
 /// The members of a group, and the topics that at least one of them subscribes to.
 pub(super) struct Group<'a> {
-    /// Static members by instance id, then the others by member id.
+    /// The members in assignment order: static members by instance id, then the others by member id.
     pub(super) members: Vec<(&'a str, MemberInput<'a>)>,
-    /// Topics by name.
+    /// The subscribed topics, sorted by name.
     pub(super) topics: Vec<Topic<'a>>,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Group<'a> {
 pub(super) struct Topic<'a> {
     pub(super) id: TopicId,
     pub(super) input: TopicInput<'a>,
-    /// Ascending, not empty.
+    /// The members that subscribe to the topic, in ascending order. Never empty.
     pub(super) subscribers: Vec<Member>,
 }
 
@@ -49,8 +49,8 @@ impl<'a> Group<'a> {
         Self { members, topics }
     }
 
-    /// For each topic and each of its partitions, the member that had it until now and still can have it. If several
-    /// members say so, the first one counts.
+    /// For each partition of each topic, the previous owner, if that member still subscribes to the topic. If several
+    /// members claim a partition, the first one wins.
     pub(super) fn previous(&self) -> Vec<Vec<Option<Member>>> {
         let positions: BTreeMap<TopicId, usize> =
             self.topics.iter().enumerate().map(|(position, topic)| (topic.id, position)).collect();

@@ -1,10 +1,10 @@
-//! What an assignor reads and returns.
+//! The input and output types of the assignors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_types::{PartitionIndex, TopicId};
 
-/// The partitions of a member, by topic. It has no topic without partitions.
+/// A member's partitions, by topic. No topic maps to an empty set.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
 /// A member of the group.
@@ -12,15 +12,17 @@ pub type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 pub struct MemberInput<'a> {
     /// The rack, or availability zone, of the member.
     pub rack: Option<&'a str>,
-    /// The name that a static member keeps when it restarts. Static members come first, in the order of these names.
+    /// The name that a static member keeps when it restarts. Assignors sort static members by this name, ahead of the
+    /// other members.
     pub instance_id: Option<&'a str>,
     /// The topics that the member subscribes to. Topics that do not exist are ignored.
     pub topics: &'a BTreeSet<TopicId>,
-    /// The member's last target assignment. Partitions that it can no longer have are ignored.
+    /// The member's last target assignment. Partitions that no longer exist, or whose topic it no longer subscribes to,
+    /// are ignored.
     pub current: &'a Assignment,
 }
 
-/// A topic that exists.
+/// What an assignor needs to know about an existing topic.
 #[derive(Debug, Clone, Copy)]
 pub struct TopicInput<'a> {
     /// The name, which decides the order of topics.

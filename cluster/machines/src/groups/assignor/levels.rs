@@ -1,15 +1,17 @@
-//! A quick division for a group whose members subscribe to different topics: it looks at one topic after the other.
+//! A fast first approximation of the partition counts for a group whose members subscribe to different topics. It
+//! balances one topic at a time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::allotments::TopicAllotments;
 
-/// How often each topic is divided. Two or three rounds are usual, and `flow` finds what is left.
+/// The maximum number of rounds over all topics. Two or three usually suffice, and `flow` removes any remaining
+/// imbalance.
 const ROUNDS_MAX: usize = 16;
 
-/// Divides all partitions. Afterwards, moving a single partition rarely makes the division more even. `loads` has the
-/// number of partitions of each member.
+/// Computes approximately balanced partition counts for all topics. `loads` has each member's total number of
+/// partitions.
 pub(super) fn divide(topics: &mut [TopicAllotments], loads: &mut [usize]) {
     let mut order: Vec<usize> = (0..topics.len()).collect();
     order.sort_by_key(|topic| topics[*topic].allotments.len());
@@ -21,13 +23,13 @@ pub(super) fn divide(topics: &mut [TopicAllotments], loads: &mut [usize]) {
     }
 }
 
-/// The subscribers of a topic, ordered by the number of partitions that they have of all topics.
+/// The subscribers of a topic, ordered by their total number of partitions across all topics.
 struct Levels<'a> {
     topic: &'a mut TopicAllotments,
     loads: &'a mut [usize],
-    /// The first one is the best to get a partition of the topic.
+    /// The subscribers, sorted so that the best candidate to receive a partition of the topic comes first.
     receivers: BTreeSet<Receiver>,
-    /// The last one is the best to lose a partition of the topic.
+    /// The subscribers that can lose a partition of the topic, sorted so that the best candidate comes last.
     givers: BTreeSet<Giver>,
 }
 

@@ -1,4 +1,4 @@
-//! Assignors: which member of a group reads which partitions.
+//! The assignors, which decide which member of a group reads which partitions.
 //!
 //! They are pure functions. The result depends only on the input, not on the order in which members joined.
 

@@ -1,4 +1,4 @@
-//! Which partitions of a topic its members get, once it is known how many.
+//! Chooses which partitions of a topic each member gets, after the counts have been decided.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use super::allotments::Allotment;
 use super::group::{Group, Member, Topic};
 
-/// The new owner of each partition. A member keeps its lowest partitions.
+/// Chooses the new owner of each of a topic's partitions. A member that must give some up keeps those with the lowest
+/// numbers.
 ///
 /// If racks are known, members prefer partitions with a replica in their rack, both when they keep some and when they
 /// get new ones.
@@ -43,9 +44,10 @@ fn racks<'a>(topic: &Topic<'a>, partition: usize) -> &'a [&'a str] {
     topic.input.racks.get(partition).map_or(&[], Vec::as_slice)
 }
 
-/// Gives partitions without an owner to members in a rack of their replicas, as far as these miss partitions.
+/// Gives each unowned partition to a member that still needs partitions and is in the same rack as one of the
+/// partition's replicas.
 fn place_by_rack(group: &Group<'_>, topic: &Topic<'_>, owners: &mut [Option<Member>], missing: &mut [usize]) {
-    // For each rack, the members that miss partitions, and how many they miss together.
+    // For each rack, the members that still need partitions, and how many they need in total.
     let mut waiting = BTreeMap::<&str, (usize, Vec<Member>)>::new();
     for member in topic.subscribers.iter().rev().filter(|member| missing[**member] > 0) {
         if let Some(rack) = group.rack(*member) {

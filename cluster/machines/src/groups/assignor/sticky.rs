@@ -1,4 +1,4 @@
-//! The assignor `cooperative-sticky`: balanced, and with as few moves as possible.
+//! The `cooperative-sticky` assignor, which balances the members while moving as few partitions as possible.
 
 use super::allotments::{Allotment, TopicAllotments};
 use super::group::{Group, Member, Owners, Topic};
@@ -18,7 +18,7 @@ pub(super) fn assign(group: &Group<'_>) -> Owners {
     topics.map(|((topic, previous), allotments)| place(group, topic, previous, &allotments.allotments)).collect()
 }
 
-/// The division in which each member keeps what it had.
+/// The partition counts from which balancing starts: every member keeps its previous partitions of the topic.
 fn kept(topic: &Topic<'_>, previous: &[Option<Member>]) -> TopicAllotments {
     let mut allotments: Vec<Allotment> =
         topic.subscribers.iter().map(|member| Allotment { member: *member, before: 0, count: 0 }).collect();

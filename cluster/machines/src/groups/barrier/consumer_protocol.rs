@@ -1,5 +1,5 @@
-//! Kafka's `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`. Later versions only append fields.
-//! Partitions that do not exist are left out.
+//! Encodes and decodes Kafka's `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`. Later versions of these
+//! formats only append fields. Partitions that do not exist are ignored.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +12,15 @@ use crate::coordinator::wire::{Reader, WireError, Writer};
 use crate::groups::assignor::Assignment;
 use crate::groups::kafka_calls::AssignedTopic;
 
-/// The topics of a subscription. A decoded name can take ten times the memory of its bytes.
+/// The maximum number of topics in a subscription. A decoded name can take ten times as much memory as its encoding.
 const TOPICS_MAX: i32 = 50_000;
 
-/// The metadata of a classic consumer.
+/// The subscription that a classic consumer sends as its `JoinGroup` metadata.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ConsumerSubscription {
     pub topics: BTreeSet<TopicName>,
     pub(crate) has_user_data: bool,
-    /// The partitions that the member goes on using while it joins.
+    /// The partitions that the member keeps reading while it rejoins.
     pub owned: Assignment,
     pub rack: Option<String>,
 }
@@ -40,7 +40,7 @@ impl ConsumerSubscription {
         }
         subscription.has_user_data = !fields.bytes()?.is_empty();
 
-        // Some clients name version 1 and write version 0.
+        // Some clients declare version 1 but write the fields of version 0.
         if version >= 1 && !fields.is_empty() {
             subscription.owned = partitions(&mut fields, image)?;
         }

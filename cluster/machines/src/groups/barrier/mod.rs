@@ -1,14 +1,17 @@
-//! Groups that have only classic members. All members meet at a barrier, and one of them assigns.
+//! Kafka's classic rebalance protocol, for groups that have only classic members.
+//!
+//! A rebalance is a barrier: every member must join before the group leader computes the assignment. In this crate,
+//! "barrier" also means the state of such a group.
 //!
 //! ```text
 //!   Empty ─ join ─> Preparing ─ all have joined ─> Completing ─ the leader has assigned ─> Stable
-//!                       ^───────────── a member joins, leaves or is silent ─────────────────┘
+//!                       ^───────────── a member joins, leaves or times out ─────────────────┘
 //! ```
 //!
 //! | file | subject |
 //! |---|---|
 //! | [`state`] | the members, and the part of them that is stored |
-//! | [`rebalance`] | the decisions, which never read metadata or assignments |
+//! | [`rebalance`] | the rebalance logic, which treats member metadata and assignments as opaque bytes |
 //! | [`waiting`] | the requests that wait at barriers |
 //! | [`consumer_protocol`] | the metadata and assignments of members that read topics |
 

@@ -1,4 +1,4 @@
-//! The decisions of a barrier. A request that is refused changes no member.
+//! Handles joins, syncs, departures and timeouts in a classic group. A rejected request changes no member.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::state::{Barrier, InitialDelay, Participant, Phase, Progress, Stage, m
 use crate::groups::kafka_calls::{ClassicJoin, ClassicJoined, ClassicSync, ClassicSynced, KafkaReply};
 
 impl Barrier {
-    /// The member whose place a join takes: the client itself, or its earlier instance.
+    /// The existing member that a join replaces: the same client, or an earlier instance of a static member.
     fn predecessor(&self, join: &ClassicJoin) -> Option<&MemberId> {
         match &join.member.instance_id {
             Some(instance) => self.holder(instance),
@@ -19,7 +19,7 @@ impl Barrier {
         }
     }
 
-    /// Checks a join. Returns the bytes that it adds.
+    /// Validates a `JoinGroup`. Returns the number of bytes that it would add to the group.
     pub(crate) fn check_join(&self, join: &ClassicJoin) -> Result<usize, MemberError> {
         let before = self.predecessor(join);
         let others = || self.members.iter().filter(|(id, _)| Some(*id) != before).map(|(_, other)| &other.member);
@@ -41,7 +41,7 @@ impl Barrier {
         self.check_room(more).map(|()| more)
     }
 
-    /// Decides a join that has passed [`Barrier::check_join`]. `delay` is `group.initial.rebalance.delay.ms`.
+    /// Handles a join that has passed [`Barrier::check_join`]. `delay` is `group.initial.rebalance.delay.ms`.
     pub(crate) fn join(&mut self, join: ClassicJoin, id: MemberId, delay: Duration, progress: &mut Progress) {
         progress.waits = Some(id.clone());
         if join.needs_offer() {
@@ -83,7 +83,8 @@ impl Barrier {
         }
     }
 
-    /// Notes a new member for the delay of the first rebalance.
+    /// Starts the initial rebalance delay (`group.initial.rebalance.delay.ms`) when a member joins an empty group. If
+    /// the delay is already running, notes that the group has grown during it.
     fn gather(&mut self, delay: Duration, now: Instant) {
         if let Some(initial_delay) = &mut self.initial_delay {
             initial_delay.has_grown = true;
@@ -92,7 +93,8 @@ impl Barrier {
         }
     }
 
-    /// Fences the earlier instance of a static member. Returns the answer if the group needs no rebalance.
+    /// Fences the earlier instance of a static member. Returns the join response if the group is stable and keeps its
+    /// assignor, so that no rebalance is needed.
     fn succeed(
         &mut self,
         old_id: MemberId,
@@ -100,7 +102,8 @@ impl Barrier {
         can_skip_assignment: bool,
         progress: &mut Progress,
     ) -> Option<ClassicJoined> {
-        // A leader that cannot skip the assignment is told that its old id leads.
+        // If the leader's client cannot skip the assignment, report its old id as the leader, so that it acts as a
+        // follower.
         let as_follower = self.joined(id);
         let leads = self.leader.as_ref() == Some(&old_id);
         if leads {
@@ -146,7 +149,8 @@ impl Barrier {
         }
     }
 
-    /// Begins the next generation with the members that have joined. Static members stay until their sessions end.
+    /// Ends the join phase, and starts the next generation with the members that have rejoined. Static members that
+    /// have not rejoined stay until their sessions expire.
     fn complete(&mut self, progress: &mut Progress) {
         self.members.retain(|_, it| it.stage == Stage::Joining || it.member.instance_id.is_some());
         self.initial_delay = None;
@@ -183,7 +187,8 @@ impl Barrier {
         self.phase == Phase::Completing && self.leader.as_ref() == Some(id)
     }
 
-    /// Checks a request for an assignment. Returns the member, and the bytes that it adds.
+    /// Validates a `SyncGroup`. Returns the member's id, and the number of bytes that the request would add to the
+    /// group.
     pub(crate) fn check_sync(&mut self, sync: &ClassicSync, now: Instant) -> Result<(MemberId, usize), MemberError> {
         let id = self.hear(&sync.member, now)?;
         if self.phase == Phase::Preparing {
@@ -202,7 +207,7 @@ impl Barrier {
         self.check_room(more).map(|()| (id, more))
     }
 
-    /// Decides a request that has passed [`Barrier::check_sync`].
+    /// Handles a `SyncGroup` that has passed [`Barrier::check_sync`].
     pub(crate) fn sync(&mut self, id: MemberId, mut sync: ClassicSync, progress: &mut Progress) {
         self.set_stage(&id, Stage::Syncing);
         if self.is_assigning(&id) {
@@ -236,12 +241,13 @@ impl Barrier {
         }
     }
 
-    /// Whether a member or an offer has this id.
+    /// Whether this id belongs to a member, or was returned with `MEMBER_ID_REQUIRED` to a client that has not rejoined
+    /// yet.
     pub(crate) fn knows(&self, id: &MemberId) -> bool {
         self.members.contains_key(id) || self.offers.contains_key(id)
     }
 
-    /// Removes a member or an offer.
+    /// Removes a member, or forgets a member id that was returned with `MEMBER_ID_REQUIRED` but not used yet.
     pub(crate) fn leave(&mut self, id: &MemberId, progress: &mut Progress) {
         self.offers.remove(id);
         if self.members.remove(id).is_none() {
@@ -252,7 +258,7 @@ impl Barrier {
         self.prepare(progress);
     }
 
-    /// Ends what has reached its time limit.
+    /// Handles the timeouts that have expired.
     pub(crate) fn expire(&mut self, progress: &mut Progress) {
         let now = progress.now;
         self.offers.retain(|_, end| *end > now);
@@ -262,7 +268,7 @@ impl Barrier {
         self.members.retain(|member, it| {
             let is_late = it.deadline().is_some_and(|at| at <= now) || (is_sync_over && it.stage == Stage::Joined);
             if is_late {
-                tracing::info!(%member, "a member was silent for too long and leaves its group");
+                tracing::info!(%member, "a member timed out and was removed from its group");
             }
             !is_late
         });
@@ -283,7 +289,8 @@ impl Barrier {
         }
     }
 
-    /// Gives the members the time again in which the coordinator could not hear them.
+    /// Extends the members' deadlines by `lost`, the time during which the coordinator could not receive their
+    /// requests.
     pub(crate) fn postpone(&mut self, lost: Duration, now: Instant) {
         self.deadline = self.deadline.map(|at| at + lost);
         self.members.values_mut().for_each(|participant| participant.heard_at = now);

@@ -1,4 +1,4 @@
-//! The state of a barrier.
+//! The state of a classic group: its members, its rebalance phase, and the part that is stored in the log.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -14,14 +14,15 @@ use crate::groups::kafka_calls::{
     CLASSIC_MEMBER_BYTES, CONSUMER, ClassicMember, ClassicProtocol, GenerationMember, KafkaMember, KafkaResult,
 };
 
-/// The bytes of all members of a barrier. They are one record, and one answer to the leader.
+/// The maximum total size of a classic group's members. They must all fit into one record, and into one response to the
+/// group leader.
 const BYTES_MAX: usize = 8 << 20;
 
-/// What the log has of a barrier.
+/// The part of a classic group's state that is stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Generation {
     pub protocol_type: String,
-    /// If it is below the group's epoch, a rebalance is under way.
+    /// The generation id. If it is below the group's epoch, a rebalance is in progress.
     pub number: i32,
     pub protocol: Option<String>,
     pub leader: Option<MemberId>,
@@ -39,9 +40,9 @@ impl Generation {
 pub(crate) enum Phase {
     #[default]
     Empty,
-    /// The members have to join again.
+    /// A rebalance has started, and the group is waiting for each member's `JoinGroup`.
     Preparing,
-    /// The leader has to assign.
+    /// The group is waiting for its leader's assignment.
     Completing,
     Stable,
 }
@@ -49,22 +50,22 @@ pub(crate) enum Phase {
 /// How far a member is in a rebalance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Its join waits.
+    /// The member's `JoinGroup` is waiting for the other members.
     Joining,
-    /// It has to ask for its assignment.
+    /// The member has yet to send its `SyncGroup`.
     Joined,
-    /// It waits for its assignment.
+    /// The member's `SyncGroup` is waiting for the leader's assignment.
     Syncing,
     Synced,
 }
 
-/// A member of a barrier.
+/// A member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Participant {
     pub member: ClassicMember,
-    /// Its last assignment, also during a rebalance.
+    /// The member's last assignment, which is kept during a rebalance.
     pub assignment: Bytes,
-    /// The oldest generation that it may know; `None` before its first one.
+    /// The oldest generation that the client may still be using; `None` until it has joined a generation.
     pub generation: Option<i32>,
     pub(super) stage: Stage,
     pub(super) heard_at: Instant,
@@ -75,19 +76,19 @@ impl Participant {
         Self { member, assignment, generation, stage: Stage::Synced, heard_at: now }
     }
 
-    /// When its session ends. A member cannot send heartbeats while its request waits.
+    /// When the member's session expires. `None` while its request is waiting, because it cannot send heartbeats then.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let is_waiting = matches!(self.stage, Stage::Joining | Stage::Syncing);
         (!is_waiting).then(|| self.heard_at + millis(self.member.session_timeout_ms))
     }
 }
 
-/// The first rebalance of a group waits for members that start at the same time.
+/// The initial rebalance delay, during which a group waits for members that start at about the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct InitialDelay {
     pub(super) delay: Duration,
     pub(super) latest: Instant,
-    /// Whether a member has come during the present delay.
+    /// Whether a member has joined during the current delay.
     pub(super) has_grown: bool,
 }
 
@@ -100,22 +101,23 @@ pub(crate) struct Barrier {
     pub(crate) phase: Phase,
     pub members: BTreeMap<MemberId, Participant>,
     pub(super) leader: Option<MemberId>,
-    /// Ids that clients have got and not used yet, each with its end.
+    /// Member ids that were returned with `MEMBER_ID_REQUIRED` to clients that have not rejoined yet, each with its
+    /// expiry time.
     pub(super) offers: BTreeMap<MemberId, Instant>,
-    /// The time by which the members have to join, or to ask for their assignments.
+    /// When the current rebalance phase times out: members must send their `JoinGroup` or `SyncGroup` by then.
     pub(super) deadline: Option<Instant>,
     pub(super) initial_delay: Option<InitialDelay>,
 }
 
-/// The time of a decision, and what follows from it.
+/// The current time and the outputs of one operation on a classic group.
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub now: Instant,
-    /// The member whose request begins to wait.
+    /// The member whose `JoinGroup` or `SyncGroup` must now wait for the other members.
     pub waits: Option<MemberId>,
-    /// Replies to requests that wait, which may include that one.
+    /// Replies to waiting requests, possibly including the request in `waits`.
     pub replies: Vec<(MemberId, KafkaResult)>,
-    /// Whether the barrier has to be stored before they leave.
+    /// Whether the group must be written to the log before the replies are sent.
     pub(crate) must_store: bool,
 }
 
@@ -126,7 +128,7 @@ impl Progress {
 }
 
 impl Barrier {
-    /// Goes on from the log, in which the group has this epoch.
+    /// Restores a classic group from the log. `epoch` is the group's stored epoch.
     pub(crate) fn load(stored: &Generation, epoch: i32, now: Instant) -> Self {
         let participant = |GenerationMember { id, member, assignment }| {
             (id, Participant::new(member, assignment, Some(stored.number), now))
@@ -142,7 +144,7 @@ impl Barrier {
         barrier
     }
 
-    /// A barrier whose members, if it has any, have to join again.
+    /// Creates a classic group that is preparing a rebalance: its members, if any, must rejoin.
     pub(crate) fn preparing(
         protocol_type: String,
         generation: i32,
@@ -158,7 +160,7 @@ impl Barrier {
         barrier
     }
 
-    /// What to store.
+    /// Returns the state to write to the log.
     pub(crate) fn stored(&self, stored_at: Timestamp) -> Generation {
         let is_rebalancing = matches!(self.phase, Phase::Preparing | Phase::Completing);
         Generation {
@@ -171,7 +173,7 @@ impl Barrier {
         }
     }
 
-    /// The members, with no protocol but the chosen one.
+    /// The members, each with only the protocol that the group has chosen.
     pub(crate) fn generation_members(&self) -> Vec<GenerationMember> {
         let one = |(id, participant): (&MemberId, &Participant)| {
             let protocols = Vec::from_iter(self.protocol_of(participant).cloned());
@@ -181,13 +183,13 @@ impl Barrier {
         self.members.iter().map(one).collect()
     }
 
-    /// The chosen protocol of a member, or else its preferred one.
+    /// The member's entry for the assignor that the group has chosen or, failing that, for its preferred assignor.
     pub(crate) fn protocol_of<'p>(&self, participant: &'p Participant) -> Option<&'p ClassicProtocol> {
         let chosen = self.protocol.as_ref().and_then(|name| participant.member.protocol(name));
         chosen.or(participant.member.protocols.first())
     }
 
-    /// What a member reads; `None` if it is no consumer.
+    /// A member's subscription; `None` if the member is not a consumer.
     pub(crate) fn subscription_of(
         &self,
         participant: &Participant,
@@ -197,7 +199,8 @@ impl Barrier {
         ConsumerSubscription::decode(&protocol.metadata, image).ok()
     }
 
-    /// The topics that the members read; `None` if that is unknown.
+    /// The existing topics that the members subscribe to; `None` if any member's metadata is not a consumer
+    /// subscription.
     pub(crate) fn topics(&self, image: &MetadataImage) -> Option<HashSet<TopicId>> {
         let mut topics = HashSet::new();
         for participant in self.members.values() {
@@ -207,7 +210,7 @@ impl Barrier {
         Some(topics)
     }
 
-    /// Of the protocols that all members have, the one that most of them prefer.
+    /// Chooses, among the protocols that all members support, the one that most members prefer.
     pub(super) fn vote(&self) -> Option<String> {
         let members = || self.members.values().map(|participant| &participant.member);
         let names = members().next()?.protocols.iter().map(|protocol| protocol.name.as_str());
@@ -231,7 +234,7 @@ impl Barrier {
         members.find(|(_, it)| it.member.instance_id.as_deref() == Some(instance_id)).map(|(id, _)| id)
     }
 
-    /// Checks the names and the generation of a request, and renews the member's session.
+    /// Validates a request's member id, instance id and generation, and renews the member's session.
     pub(crate) fn hear(&mut self, named: &KafkaMember, now: Instant) -> Result<MemberId, MemberError> {
         let id = named.id(|instance| self.holder(instance))?;
         let participant = self.members.get_mut(&id).ok_or_else(|| named.unknown())?;
@@ -243,26 +246,28 @@ impl Barrier {
         Ok(id)
     }
 
-    /// About its memory, in bytes.
+    /// The group's estimated memory usage.
     pub(crate) fn bytes(&self) -> usize {
         let members = self.members.values().map(|it| it.member.bytes() + it.assignment.len());
         members.sum::<usize>() + self.offers.len() * CLASSIC_MEMBER_BYTES
     }
 
+    /// Checks the size limit of a classic group.
+    ///
     /// # Errors
-    /// [`MemberError::GroupFull`] if it cannot take `more` bytes.
+    /// [`MemberError::GroupFull`] if the group cannot grow by `more` bytes.
     pub(crate) fn check_room(&self, more: usize) -> Result<(), MemberError> {
         if self.bytes() + more <= BYTES_MAX { Ok(()) } else { Err(MemberError::GroupFull) }
     }
 
-    /// When its next time limit ends.
+    /// When the group's next timeout expires.
     pub(crate) fn next_check(&self) -> Option<Instant> {
         let sessions = self.members.values().filter_map(Participant::deadline);
         sessions.chain(self.offers.values().copied()).chain(self.deadline).min()
     }
 }
 
-/// A negative time counts as 0.
+/// Converts milliseconds to a duration. A negative value becomes zero.
 pub(crate) fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }

@@ -1,4 +1,4 @@
-//! The requests that wait at the barriers of a coordinator: at most one for each member.
+//! Holds the `JoinGroup` and `SyncGroup` requests that wait for a rebalance, at most one per member.
 
 use std::collections::HashMap;
 
@@ -11,12 +11,12 @@ use crate::groups::kafka_calls::{KafkaReply, KafkaResult};
 #[derive(Debug, Default)]
 pub(crate) struct PendingReplies {
     requests: HashMap<(GroupId, MemberId), oneshot::Sender<KafkaResult>>,
-    /// Replies whose records are not acknowledged yet.
+    /// Replies that are held back until the group's changes have been written to the log and acknowledged.
     decided: Vec<(oneshot::Sender<KafkaResult>, KafkaResult)>,
 }
 
 impl PendingReplies {
-    /// Lets a request wait, in place of an earlier one of the member.
+    /// Registers a waiting request, replacing any earlier request of the same member.
     pub(crate) fn add(&mut self, group: &GroupId, member: MemberId) -> KafkaReply {
         self.decide(group, member.clone(), Err(MemberError::Rebalancing));
 
@@ -25,12 +25,13 @@ impl PendingReplies {
         KafkaReply::Later(reply)
     }
 
-    /// Notes the reply to a member's request, if one waits.
+    /// Queues the reply to a member's waiting request, if there is one.
     pub(crate) fn decide(&mut self, group: &GroupId, member: MemberId, reply: KafkaResult) {
         self.decided.extend(self.requests.remove(&(group.clone(), member)).map(|request| (request, reply)));
     }
 
-    /// Sends the replies. The records of their step must be acknowledged.
+    /// Sends the queued `JoinGroup` and `SyncGroup` replies. The group changes that they report must already be written
+    /// to the log and acknowledged.
     pub(crate) fn send(&mut self) {
         for (request, reply) in self.decided.drain(..) {
             // The client may have disconnected.

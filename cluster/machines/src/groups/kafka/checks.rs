@@ -1,4 +1,4 @@
-//! The member that a request names, and whether it may commit or read offsets.
+//! Looks up the member in a Kafka request, and checks whether it may commit or fetch offsets.
 
 use tidegate_model::error::{CommitError, Error, MemberError};
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicId};
@@ -25,7 +25,7 @@ impl FoundMember<'_> {
 }
 
 impl GroupCoordinator {
-    /// Finds a member that has not left, whatever epoch the request has.
+    /// Finds an active member, ignoring the epoch in the request.
     pub(super) fn find(&self, id: &GroupId, named: &KafkaMember) -> Result<FoundMember<'_>, MemberError> {
         let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
         let id = named.id(|instance| group.holder(instance))?;
@@ -36,10 +36,11 @@ impl GroupCoordinator {
         Ok(FoundMember { id, group, subscription, ownership })
     }
 
-    /// Checks that a Kafka client may commit offsets. At a barrier, this counts as a heartbeat.
+    /// Checks that a Kafka client may commit offsets. In a classic group, the commit also counts as a heartbeat.
     ///
     /// # Errors
-    /// [`Error::Member`]; [`CommitError::GroupNotFound`] for a plain commit with a generation.
+    /// [`Error::Member`]. [`CommitError::GroupNotFound`] if a non-transactional commit specifies a generation but the
+    /// group does not exist.
     pub(crate) fn check_kafka_commit(
         &mut self,
         now: Instant,
@@ -48,7 +49,7 @@ impl GroupCoordinator {
         is_transactional: bool,
         partitions: impl IntoIterator<Item = (TopicId, PartitionIndex)> + Clone,
     ) -> Result<(), Error> {
-        // Kafka lets a client commit any partition. An HTTP member relies on being the only one that commits its own.
+        // Kafka lets a client commit any partition, but an HTTP member relies on nobody else committing its partitions.
         let has_http_owner = self.groups.get(id).is_some_and(|group| {
             let mut owners = partitions.clone().into_iter().filter_map(|(topic, index)| group.owner(topic, index));
             owners.any(|owner| group.is_http(owner))
@@ -69,7 +70,7 @@ impl GroupCoordinator {
             return if is_early { Err(MemberError::Rebalancing.into()) } else { Ok(()) };
         }
 
-        // KIP-1251: an older epoch is good for the partitions that the member has had since then.
+        // KIP-1251: an older epoch is valid for the partitions that the member has owned since that epoch.
         let found = self.find(id, named)?;
         let Ownership { epoch, assigned_in, .. } = found.ownership;
         let is_kept = |at| assigned_in.get(&at).is_some_and(|since| (*since..*epoch).contains(&named.generation));

@@ -1,4 +1,5 @@
-//! Runs the barriers of a coordinator: their records, their time limits, and the requests that wait.
+//! Connects classic groups to the coordinator: writes their records, checks their timeouts, and replies to their
+//! waiting requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use crate::groups::kafka_calls::{ClassicJoin, ClassicSync, KafkaMember, KafkaRep
 use crate::groups::log_record::GroupRecord;
 use crate::groups::owners::Growth;
 
-/// A group has each member twice: as it is now, and as it is stored.
+/// The factor for estimating a classic group's memory: it keeps each member twice, in the current state and in the
+/// stored state.
 const COPIES: usize = 2;
 
 impl GroupCoordinator {
@@ -65,7 +67,7 @@ impl GroupCoordinator {
         if barrier.phase == Phase::Preparing { Err(MemberError::Rebalancing) } else { Ok(KafkaReply::Done) }
     }
 
-    /// Removes a member from the group's barrier. Returns whether it was there.
+    /// Removes a member from a classic group. Returns whether the member existed.
     pub(crate) fn leave_barrier(&mut self, batch: &mut CallBatch, id: &GroupId, member: &MemberId) -> bool {
         let is_known = self.barrier(id).is_some_and(|barrier| barrier.knows(member));
         if is_known {
@@ -74,7 +76,8 @@ impl GroupCoordinator {
         is_known
     }
 
-    /// Changes the barrier of a group, which gets one if it has none. Returns the reply to the request that waits.
+    /// Runs `decide` on a classic group's rebalance state, which is created if the group has none. Returns a deferred
+    /// reply if the request must wait for other members, and `Done` if not.
     pub(super) fn change_barrier(
         &mut self,
         batch: &mut CallBatch,
@@ -118,7 +121,8 @@ impl GroupCoordinator {
         });
     }
 
-    /// Ends a replay. If the log ends within a conversion, the barrier wins.
+    /// Restores the classic groups after a replay. If the log ends in the middle of a protocol conversion, the group
+    /// remains classic.
     pub(crate) fn begin_barriers(&mut self, batch: &mut CallBatch) {
         let classic = self.groups.iter().filter_map(|(id, group)| {
             Some((id.clone(), Barrier::load(group.generation.as_ref()?, group.epoch.unwrap_or(0), batch.now)))

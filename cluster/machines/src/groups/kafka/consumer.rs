@@ -1,4 +1,5 @@
-//! Members of KIP-848. They confirm a revocation by naming the partitions that they still use.
+//! Handles members that use Kafka's consumer protocol (KIP-848). They confirm a revocation by listing the partitions
+//! that they still own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::groups::membership::{GroupChange, MemberEpoch};
 use crate::groups::owners::Growth;
 use crate::groups::state::{GroupSubscription, has, partitions};
 
-/// The bytes of one member that gets its partitions from the coordinator.
+/// The maximum size of one member whose partitions are assigned by the coordinator.
 const MEMBER_BYTES_MAX: usize = 4 << 20;
 
 impl GroupCoordinator {
@@ -58,7 +59,7 @@ impl GroupCoordinator {
         Ok(state)
     }
 
-    /// Checks the epoch of a heartbeat. Returns the member's subscription and partitions.
+    /// Checks the member epoch in a `ConsumerGroupHeartbeat`. Returns the member's subscription and partitions.
     fn check_consumer(
         &self,
         id: &GroupId,
@@ -82,7 +83,7 @@ impl GroupCoordinator {
         if was_there { Ok(()) } else { Err(named.unknown()) }
     }
 
-    /// Stores what a Kafka client subscribes to. If it `is_new`, it uses no partition.
+    /// Stores a Kafka client's subscription. `is_new` means that the member has just joined and owns no partitions.
     pub(super) fn subscribe(
         &mut self,
         batch: &mut CallBatch,
@@ -99,7 +100,7 @@ impl GroupCoordinator {
             return Err(MemberError::GroupFull.into());
         }
 
-        // Other topics may bring more partitions, so they need an owner that is below its limit.
+        // Different topics may add partitions, so changing them requires the group's owner to be below its limit.
         let is_same =
             before.is_some_and(|it| it.topics == subscription.topics && it.topic_regex == subscription.topic_regex);
         let bytes = subscription.bytes().saturating_sub(before.map_or(0, GroupSubscription::bytes));
@@ -123,11 +124,12 @@ impl GroupCoordinator {
 }
 
 impl GroupChange<'_> {
-    /// Moves a member towards its target. The member knows `epoch`, and uses the `owned` partitions if it says so.
+    /// Moves a member towards its target assignment. `epoch` and `owned` are the epoch and partitions that the member
+    /// reported; `owned` is `None` if it sent no list.
     pub(super) fn report(&mut self, member: &MemberId, epoch: i32, owned: Option<&Assignment>) {
         self.reconcile(member, Some(MemberEpoch { epoch, revocation: 0 }));
 
-        // The member may not use the partitions of the next revocation either.
+        // The member may already have released the partitions of the next revocation too.
         while let Some(owned) = owned
             && let Some(now) = self.group.ownerships.get(member).filter(|now| !now.revoking.is_empty())
             && !partitions(&now.revoking).any(|(topic, partition)| has(owned, topic, partition))
@@ -138,7 +140,7 @@ impl GroupChange<'_> {
     }
 }
 
-/// A subscription with the fields of a heartbeat.
+/// Returns `before` updated with the fields that the heartbeat sets.
 fn updated(before: GroupSubscription, beat: ConsumerHeartbeat, session_timeout: Duration) -> GroupSubscription {
     let rebalance_timeout_ms = beat.rebalance_timeout_ms.unwrap_or(before.rebalance_timeout_ms);
     GroupSubscription {

@@ -1,6 +1,8 @@
-//! Changes who assigns in a group, while its classic members keep their partitions.
+//! Converts a group between client-side assignment (a classic group) and assignment by the coordinator. Classic members
+//! keep their partitions.
 //!
-//! The record of the barrier is written first and deleted last, so it is there if the log ends within a conversion.
+//! The classic group's record is written first and deleted last, so it exists if the log ends in the middle of a
+//! conversion.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,7 +17,7 @@ use crate::groups::barrier::{Barrier, Participant};
 use crate::groups::kafka_calls::{CONSUMER, ClassicMember, MemberProtocol};
 use crate::groups::state::{GroupRecord, GroupSubscription, Ownership, partitions};
 
-/// A member of a barrier in the coordinator's terms.
+/// A classic member, converted to the form that is used when the coordinator assigns partitions.
 struct Converted {
     member: MemberId,
     subscription: GroupSubscription,
@@ -23,7 +25,8 @@ struct Converted {
 }
 
 impl GroupCoordinator {
-    /// Takes the assignment over from the group's barrier, if it has one. A member of another protocol joins next.
+    /// If the group is classic, converts it to assignment by the coordinator. Called before a member of another
+    /// protocol joins.
     ///
     /// # Errors
     /// [`MemberError::AssignedByClients`]. Nothing was changed.
@@ -49,7 +52,7 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Lets the members assign again, if all of them are classic and fit into one record.
+    /// Converts the group back to a classic group if all its members are classic and fit into one record.
     pub(crate) fn return_to_barrier(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let Some(group) = self.groups.get(id).filter(|group| !group.subscriptions.is_empty()) else { return };
         if group.subscriptions.values().any(|subscription| subscription.protocol != MemberProtocol::Classic) {
@@ -72,7 +75,9 @@ impl GroupCoordinator {
     }
 }
 
-/// The members that have had a generation. `None` if the coordinator cannot assign in place of their leader.
+/// Converts a classic group's members for assignment by the coordinator, skipping those that have never been part of a
+/// generation. Returns `None` if a subscription or assignment cannot be decoded, two members have the same partition,
+/// or the coordinator cannot replace the clients' assignor.
 fn convert(barrier: &Barrier, image: &MetadataImage) -> Option<Vec<Converted>> {
     let mut converted = Vec::new();
     let mut taken = HashSet::new();
@@ -90,7 +95,7 @@ fn convert(barrier: &Barrier, image: &MetadataImage) -> Option<Vec<Converted>> {
         let mut assigned = given.partitions;
         let mut revoking = wanted.owned;
 
-        // Only subscribed topics are authorized. An assignment of others would show which partitions exist.
+        // Only subscribed topics have been authorized. Assigning other topics would reveal which partitions exist.
         let subscribed =
             HashSet::<_>::from_iter(wanted.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
         for (topic, indexes) in assigned.extract_if(.., |topic, _| !subscribed.contains(topic)) {

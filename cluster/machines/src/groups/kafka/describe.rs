@@ -1,4 +1,4 @@
-//! Groups in Kafka's terms, and the members of a barrier in those of HTTP.
+//! Describes groups for Kafka's admin requests, and the members of classic groups for the HTTP API.
 
 use bytes::Bytes;
 use tidegate_types::{Assignor, GroupId, MemberId};
@@ -66,7 +66,7 @@ impl GroupCoordinator {
         ConsumerDescription { stated, protocol: to.protocol, assignment, target }
     }
 
-    /// The members of a barrier. Only consumers have topics and partitions.
+    /// Describes the members of a classic group. Only consumers have topics and partitions.
     pub(crate) fn describe_barrier(&self, barrier: &Barrier) -> Vec<MemberDescription> {
         let describe = |(member, participant): (&MemberId, &Participant)| {
             let wanted = barrier.subscription_of(participant, &self.image);

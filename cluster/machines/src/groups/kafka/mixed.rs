@@ -1,7 +1,8 @@
-//! Classic consumers in a group in which the coordinator assigns. None of them leads, and none waits for another.
+//! Handles classic consumers in a group whose partitions the coordinator assigns. Such a group has no leader, and
+//! members do not wait for each other.
 //!
-//! A join reports the partitions that the member uses, a sync returns its assignment, and a heartbeat tells it when to
-//! join again. Its epoch serves as its generation.
+//! `JoinGroup` reports the partitions that the member owns, `SyncGroup` returns its assignment, and `Heartbeat` tells
+//! it when to rejoin. The member epoch serves as the generation.
 
 use tidegate_model::error::{Error, MemberError};
 use tidegate_model::security::principal::Principal;
@@ -18,7 +19,8 @@ use crate::groups::kafka_calls::{
 use crate::groups::state::{Group, GroupSubscription};
 
 impl ClassicProtocol {
-    /// Whether the coordinator can assign in place of this assignor. The usual ones use their data only to be sticky.
+    /// Whether the coordinator can take over partition assignment from this client-side assignor. It can if the
+    /// assignor sends no user data, or is a standard assignor, whose user data only serves stickiness.
     pub(super) fn is_replaceable(&self, has_user_data: bool) -> bool {
         !has_user_data || Assignor::from_name(&self.name).is_some()
     }
@@ -49,7 +51,8 @@ impl GroupSubscription {
 }
 
 impl Group {
-    /// The first protocol of a join that all other classic members have. They need one when they are alone again.
+    /// The first protocol in `join` that all other classic members support. They need a common protocol if the group
+    /// becomes classic again.
     fn common_protocol<'j>(&self, member: &MemberId, join: &'j ClassicJoin) -> Option<&'j ClassicProtocol> {
         let replaced = join.member.instance_id.as_ref().and_then(|instance| self.holder(instance)).unwrap_or(member);
         let others =
@@ -73,7 +76,8 @@ impl GroupCoordinator {
         let wanted = wanted.filter(|it| protocol.is_replaceable(it.has_user_data));
         let wanted = wanted.ok_or(MemberError::InconsistentProtocol)?;
 
-        // No id is offered here, because no join waits. So an unknown id is always one that the group has expelled.
+        // Joins never wait here, so no member id is offered in advance. An unknown id therefore always belongs to a
+        // member that the group has removed.
         let named = KafkaMember { member_id: member.to_string(), ..join.named() };
         let epoch = match self.find(id, &named) {
             Err(error) if !join.member_id.is_empty() => return Err(error.into()),
@@ -124,7 +128,8 @@ impl GroupCoordinator {
         named: &KafkaMember,
     ) -> Result<KafkaReply, MemberError> {
         let FoundMember { id: member, group, ownership, .. } = self.find_classic(id, named)?;
-        // Back at a barrier, sticky assignors distrust the partitions of a member with an old generation.
+        // If the group becomes classic again, sticky assignors distrust the partitions claimed by a member with an old
+        // generation.
         let is_behind = named.generation != group.target_epoch;
         let must_join = is_behind || !ownership.revoking.is_empty() || group.has_news(&member);
 

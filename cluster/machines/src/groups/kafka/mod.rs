@@ -1,16 +1,16 @@
-//! Kafka's clients as members.
+//! Group membership for Kafka clients.
 //!
-//! A group with only classic members has a [barrier](super::barrier). In any other group the coordinator
-//! [assigns](super::membership), to members of all three protocols.
+//! A group with only classic members rebalances at a [barrier](super::barrier). In any other group the coordinator
+//! [assigns](super::membership) the partitions, to HTTP, KIP-848 and classic members alike.
 //!
 //! | file | subject |
 //! |---|---|
-//! | [`classic`] | classic members at a barrier |
-//! | [`consumer`] | members of KIP-848 |
-//! | [`mixed`] | classic members among others |
-//! | [`conversion`] | from a barrier to the coordinator's assignment, and back |
+//! | [`classic`] | groups with only classic members |
+//! | [`consumer`] | members that use the consumer protocol (KIP-848) |
+//! | [`mixed`] | classic members in a group that also has other members |
+//! | [`conversion`] | switching between client-side assignment and assignment by the coordinator |
 //! | [`checks`] | the member that a request names, and whether it may commit |
-//! | [`describe`] | groups in Kafka's terms |
+//! | [`describe`] | descriptions of groups |
 
 mod checks;
 mod classic;
@@ -28,7 +28,7 @@ use super::all_groups::{CallBatch, GroupCoordinator};
 use super::kafka_calls::{KafkaCall, KafkaMember, KafkaReply};
 
 impl KafkaCall {
-    /// The member that joins or sends a heartbeat.
+    /// The member that makes this call, if the call is a join or a heartbeat.
     pub(super) fn member(&self) -> Option<MemberId> {
         match self {
             Self::Join { join, new_id } if join.member_id.is_empty() => Some(new_id.clone()),
@@ -41,7 +41,7 @@ impl KafkaCall {
 }
 
 impl GroupCoordinator {
-    /// Decides a call of a Kafka client.
+    /// Handles a call from a Kafka client.
     pub(super) fn decide_kafka(
         &mut self,
         batch: &mut CallBatch,
@@ -84,7 +84,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Removes the members of any protocol whose credential was revoked, and forgets those that have left.
+    /// Removes every member whose credential has been revoked, whatever its protocol, and drops the credentials of
+    /// members that have left.
     pub(super) fn remove_revoked(&mut self, batch: &mut CallBatch) {
         for ((group, member), credential) in std::mem::take(&mut self.credentials) {
             if !batch.is_revoked(Some(&credential)) {
@@ -92,7 +93,7 @@ impl GroupCoordinator {
                 continue;
             }
             if self.leave(batch, &group, &member) {
-                tracing::info!(%group, %member, "the credential of a member was revoked, so it leaves its group");
+                tracing::info!(%group, %member, "a member was removed because its credential was revoked");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What the log has of classic members: Kafka's `GroupMetadataValue` and `ClassicMemberMetadata`.
+//! The log format of classic members: Kafka's `GroupMetadataValue` and `ClassicMemberMetadata`.
 
 use bytes::Bytes;
 use tidegate_types::{MemberId, Timestamp};
@@ -8,10 +8,10 @@ use crate::groups::barrier::Generation;
 use crate::groups::kafka_calls::{ClassicMember, ClassicProtocol, GenerationMember, MemberProtocol};
 use crate::groups::state::GroupSubscription;
 
-/// The version that Kafka writes. It is not flexible.
+/// The version of `GroupMetadataValue` that Kafka writes. It has no tagged fields.
 pub(super) const GENERATION_VERSION: i16 = 3;
 
-/// The first byte of a structure that is not null.
+/// The byte that precedes a nullable structure when the structure is present.
 const PRESENT: i8 = 1;
 
 pub(super) fn encode_generation(generation: &Generation) -> Vec<u8> {

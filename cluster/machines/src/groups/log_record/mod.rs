@@ -30,32 +30,35 @@ mod kind {
     pub(super) const OWNERSHIP: i16 = 8;
 }
 
-/// The version of offset values since Kafka 4.1; those of KIP-848 have version 0.
+/// The version of offset values since Kafka 4.1. The values of KIP-848 records have version 0.
 const OFFSET_VERSION: i16 = 4;
 const VERSION: i16 = 0;
 
-/// A tagged field that Kafka does not have. Its decoders skip it.
+/// The tag under which Tidegate stores fields that Kafka's schemas lack. Kafka's decoders skip it.
 const OWN_TAG: usize = 1_000;
-/// A second one, for the `join_id` of a subscription.
+/// The tag of a subscription's `join_id`, a Tidegate field that detects retries of a join.
 const JOIN_ID_TAG: usize = 1_001;
-/// An empty field of an ownership, which is present if the member is idle.
+/// The tag of an empty field in a member's current assignment record. The field is present if the member is not
+/// processing records.
 const IDLE_TAG: usize = 1_010;
-/// The `dropped_at` of an offset, in ms since 1970.
+/// The number of the tagged field, in an offset commit record, that stores when the group stopped reading the topic, in
+/// milliseconds since the Unix epoch.
 const DROPPED_AT_TAG: usize = 1_011;
-/// The awaited topics, in the epoch of the targets: for each, 0 for a name or 1 for a pattern, its text, and its time
-/// in ms since 1970.
+/// The tag, in a target epoch record, of the topics whose creation the group is waiting for. Each entry has a type (0
+/// for a name, 1 for a pattern), the text, and a time in milliseconds since the Unix epoch.
 const AWAITED_TAG: usize = 1_012;
-/// The number of the transaction's step that has written an offset, unless it is 0.
+/// The tag of the field that says which request (step) of a transaction wrote an offset. The field is omitted for step
+/// 0.
 const STEP_TAG: usize = 1_013;
-/// An empty field of an offset that one of Kafka's clients has committed.
+/// The tag of an empty field that marks an offset as committed by a Kafka client.
 const FROM_KAFKA_TAG: usize = 1_030;
-/// Kafka's number of the topic's id in an offset value.
+/// Kafka's tag for the topic id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
-/// The session timeout of a member of KIP-848, in ms.
+/// The tag of a KIP-848 member's session timeout, in milliseconds.
 const CONSUMER_TAG: usize = 1_020;
-/// Kafka's number of the fields of a classic member in a subscription.
+/// Kafka's tag for a classic member's fields in a subscription.
 const CLASSIC_TAG: usize = 0;
-/// Kafka's number of the epochs in which a member has got the partitions of a topic.
+/// Kafka's tag for the epochs in which a topic's partitions were assigned to a member.
 const ASSIGNED_IN_TAG: usize = 0;
 
 type AssignedIn = BTreeMap<(TopicId, PartitionIndex), i32>;
@@ -64,11 +67,11 @@ type AssignedIn = BTreeMap<(TopicId, PartitionIndex), i32>;
 const STABLE: i8 = 0;
 const UNREVOKED_PARTITIONS: i8 = 1;
 
-/// What takes one offset in the log.
+/// One entry in the coordinator's log. Each entry occupies one offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogEntry {
     Plain(GroupId, GroupRecord),
-    /// An offset in the step of a transaction with this number.
+    /// An offset commit in an open transaction. `number` identifies the request (step) within the transaction.
     Pending {
         producer_sequence: ProducerSequence,
         number: u32,
@@ -86,7 +89,7 @@ pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<
     encode_in_step(group, record, 0)
 }
 
-/// As [`encode`], for the step of a transaction with this number.
+/// Like [`encode`], but also stores which request (step) of a transaction wrote the record.
 pub(super) fn encode_in_step(group: &GroupId, record: &GroupRecord, number: u32) -> (Vec<u8>, Option<Vec<u8>>) {
     let key = |kind, member: Option<&MemberId>| {
         let mut key = Writer::new(kind);
@@ -255,7 +258,7 @@ fn encode_offset(offset: &CommittedOffset, batch: u32) -> Vec<u8> {
     value.finish()
 }
 
-/// The number of the step in the value of an offset.
+/// Reads from an encoded offset commit which request (step) of a transaction wrote it.
 pub(super) fn decode_step(value: &[u8]) -> Result<u32, WireError> {
     let mut value = Reader::new(value);
     let _version = value.i16()?;

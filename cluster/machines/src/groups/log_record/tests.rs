@@ -34,7 +34,7 @@ fn offsets_have_kafkas_bytes() {
     assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));
 }
 
-/// The owner of a group is a tagged field of its epoch.
+/// A group's owner is a tagged field in its epoch record.
 #[test]
 fn owners_keep_their_bytes() {
     let record = GroupRecord::Epoch { value: Some(7), owner: Principal::user("a") };
@@ -43,7 +43,7 @@ fn owners_keep_their_bytes() {
     assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));
 }
 
-/// The awaited topics are a tagged field of the epoch of the targets.
+/// The awaited topics are a tagged field in the target epoch record.
 #[test]
 fn awaited_topics_keep_their_bytes() {
     let topics = [AwaitedTopic::Name(TopicName::new("t").unwrap()), AwaitedTopic::Pattern(".".to_owned())];

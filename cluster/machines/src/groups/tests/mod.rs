@@ -1,5 +1,5 @@
-//! Random histories of a group: members join, call, lose answers, repeat requests, leave and fall silent, while topics
-//! grow.
+//! Tests random histories of a group: members join, poll, lose responses, retry, leave and time out, while topics gain
+//! partitions.
 
 mod kafka;
 mod owners;
@@ -42,7 +42,7 @@ enum Act {
         member: usize,
         is_lost: bool,
     },
-    /// A copy of an earlier request of the member arrives late. Nobody reads its answer.
+    /// A duplicate of one of the member's earlier requests arrives late. Nobody reads the response.
     Late {
         member: usize,
         /// How many requests the client has sent since.
@@ -150,7 +150,7 @@ fn member(index: usize) -> MemberId {
     MemberId::new(&format!("m{index}")).unwrap()
 }
 
-/// The records of a step without transactions.
+/// The records of a call batch that contains no transactions.
 fn plain(batch: &CallBatch) -> impl Iterator<Item = (&GroupId, &GroupRecord)> {
     batch.records.iter().map(|entry| match entry {
         LogEntry::Plain(group, record) => (group, record),
@@ -200,10 +200,10 @@ impl Simulation {
         self.clients[index] = Client { sent, ..Client::default() };
     }
 
-    /// The client receives an answer.
-    fn receive(&mut self, index: usize, answer: Result<MemberState, MemberError>) {
+    /// The client receives a response.
+    fn receive(&mut self, index: usize, response: Result<MemberState, MemberError>) {
         let client = &mut self.clients[index];
-        match answer {
+        match response {
             Ok(state) => {
                 client.presented = Some(state.presented);
                 let next = |partition: &super::OwnedPartition| {
@@ -247,13 +247,12 @@ impl Simulation {
         match act {
             Act::Join { member: index, is_lost } => {
                 let group = self.group.clone();
-                let member = member(index);
                 self.restart(index);
-                let answer = self.in_batch(|coordinator, batch| {
-                    coordinator.join(batch, (&group, &member), None, &subscription(index), &[])
+                let response = self.in_batch(|coordinator, batch| {
+                    coordinator.join(batch, (&group, &member(index)), None, &subscription(index), &[])
                 });
                 if !is_lost {
-                    self.receive(index, answer);
+                    self.receive(index, response);
                 }
             }
             Act::Call { member: index, is_lost } => {
@@ -270,10 +269,10 @@ impl Simulation {
                 };
                 let positions: Vec<_> = client.held.iter_mut().map(position).collect();
                 client.sent.push((presented, positions.clone()));
-                let answer = self.call(index, presented, &positions);
-                assert!(!matches!(answer, Err(MemberError::Fenced { .. })), "nobody else has this name: {answer:?}");
+                let response = self.call(index, presented, &positions);
+                assert!(!matches!(response, Err(MemberError::Fenced { .. })), "its name is unique: {response:?}");
                 if !is_lost {
-                    self.receive(index, answer);
+                    self.receive(index, response);
                 }
             }
             Act::Late { member: index, age } => {
@@ -342,7 +341,7 @@ impl Simulation {
         }
     }
 
-    /// Each member calls a few times. Then all partitions are read, by members with equal shares.
+    /// Lets each member call a few times, then checks that all partitions are assigned evenly.
     fn settle(&mut self) {
         for _ in 0..4 {
             for index in 0..MEMBERS {

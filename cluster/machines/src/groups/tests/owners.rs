@@ -1,4 +1,4 @@
-//! The owners of groups, and their limits.
+//! Tests group ownership and the per-user memory limit.
 
 use tidegate_model::error::Error;
 use tidegate_model::security::principal::Principal;
@@ -49,8 +49,8 @@ fn commit(user: &str, number: usize) -> GroupCall {
     }
 }
 
-/// A user gets an eighth of a coordinator, and the caller of a node without accounts all of it. What exists goes on at
-/// the limit.
+/// A user may fill an eighth of a coordinator's limit; without accounts, the caller may fill all of it. Existing groups
+/// keep working at the limit.
 #[test]
 fn members_and_offsets_are_limited() {
     for (user, expected) in [("a", 32), ("", 256)] {

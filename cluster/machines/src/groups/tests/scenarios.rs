@@ -1,4 +1,4 @@
-//! What groups do in single situations.
+//! Tests static membership, offset commits and expiry in hand-written scenarios.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -168,7 +168,7 @@ fn unused_groups_expire() {
     assert_eq!((next.list().len(), batch.records.is_empty()), (0, false), "{:?}", batch.records);
 }
 
-/// A member expires after its session timeout. If the node was suspended, all members get their time again.
+/// A member expires after its session timeout. If the node was suspended, all timeouts restart.
 #[test]
 fn a_stalled_node_keeps_its_members() {
     let mut simulation = Simulation::new();

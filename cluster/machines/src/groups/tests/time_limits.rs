@@ -1,4 +1,4 @@
-//! When members and offsets expire, also if the coordinator changes meanwhile.
+//! Tests when members and offsets expire, including across a change of coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -88,7 +88,7 @@ fn steady_members_write_nothing() {
 }
 
 /// Offsets expire five minutes after their topic was dropped, however old they are. Each letter is a minute in which
-/// the member joins anew, and either reads the topic (`r`) or does not (`-`).
+/// the member rejoins, and either reads the topic (`r`) or does not (`-`).
 #[test]
 fn offsets_of_a_dropped_topic_expire() {
     for (minutes, are_kept) in [("rrrrrrrr", true), ("rrrrrrrr-----", true), ("r------", false), ("r----r-----", true)]

@@ -1,4 +1,4 @@
-//! The commands that fill and empty the audit outbox.
+//! Applies the commands that add events to the audit outbox and remove them.
 
 use tidegate_model::metadata::command::CommandRejection;
 use tidegate_model::security::outbox::WaitingEvent;
@@ -47,8 +47,8 @@ mod tests {
         command
     }
 
-    /// An event is stored with its change, and only then. It is in records and snapshots until it is written. Its bytes
-    /// do not change.
+    /// An event is stored only together with its change, and stays in records and snapshots until it is in the audit
+    /// topic. Its encoding is stable.
     #[test]
     fn events_are_stored_until_they_are_written() {
         let audited =
@@ -72,7 +72,7 @@ mod tests {
         assert_eq!(state.image().audit_outbox.count(AuditKind::Token), 1);
     }
 
-    /// One principal takes only its share of the outbox, and one kind takes no room of another.
+    /// The outbox has a limit for each principal, and a separate limit for each kind of event.
     #[test]
     fn the_outbox_is_bounded() {
         let mut state = MetadataState::default();

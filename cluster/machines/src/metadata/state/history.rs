@@ -1,4 +1,5 @@
-//! The commands that let readers notice a change of a topic's past.
+//! Applies the commands that record restores and removed tombstones, and that keep leader epochs from being reused.
+//! Readers rely on both to detect that a log has changed.
 
 use std::sync::Arc;
 
@@ -10,20 +11,22 @@ use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
 
 use super::{Changes, MetadataState};
 
-/// 34 years. A clock that is far ahead leaves half of all epochs.
+/// The highest leader epoch that is derived from the clock. Such an epoch is a number of elapsed seconds, so this is
+/// about 34 years. The cap keeps a clock that is far ahead from using up more than half of all epochs.
 const AGE_SECONDS_MAX: i32 = i32::MAX / 2;
-/// The start of 2026, before which no topic was created.
+/// The start of 2026, before which no topic was created. A restored topic's first leader epoch is at least the number
+/// of seconds since this time, so that it exceeds the epochs of the original topic.
 const FIRST_CREATION: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 
-/// The seconds from `since` to `now`, as an epoch.
+/// Derives a leader epoch from the clock: the number of seconds from `since` to `now`.
 fn age(since: Timestamp, now: Timestamp) -> LeaderEpoch {
     let seconds = now.millis().saturating_sub(since.millis()).max(0) / 1_000;
     LeaderEpoch::new(i32::try_from(seconds).unwrap_or(i32::MAX).min(AGE_SECONDS_MAX))
 }
 
 impl MetadataState {
-    /// The leader epoch in which a new topic begins: above those of a deleted topic with its name, and of the saved
-    /// topic that it restores. Kafka's clients ignore metadata with a known id and a lower epoch.
+    /// A new topic's first leader epoch. It is above the epochs of a deleted topic with the same name, and above those
+    /// of the topic being restored, because Kafka clients ignore metadata with a known topic id and a lower epoch.
     pub(super) fn first_epoch(&self, topic: &Topic, is_restored: bool) -> LeaderEpoch {
         let after_deleted = self.image.retired_names.first_epoch(&topic.name);
         if is_restored {
@@ -71,7 +74,7 @@ impl MetadataState {
             let age = saved_age.max(LeaderEpoch::new(own_age.min(AGE_SECONDS_MAX)));
 
             for partition in &mut Arc::make_mut(topic).partitions {
-                // A recovery has announced the next epoch already.
+                // Skip a partition whose next epoch a cluster recovery has already reserved for an unclean election.
                 let is_announced = partition.election.unclean_epoch > Some(partition.leader_epoch);
                 if partition.leader.is_none() && !is_announced {
                     partition.leader_epoch = partition.leader_epoch.max(age);

@@ -26,14 +26,14 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicNa
 use super::election::Effect;
 use super::records::{self, ClusterRecord, ProducerRecord};
 
-/// Deleted topics that are remembered.
+/// The number of deleted topic ids that are remembered, so that a node that was down can remove their directories.
 const DELETED_TOPICS_MAX: usize = 1_000;
-/// Groups with configs. One record has them all.
+/// The maximum number of groups with their own configs. All of them are stored in one record.
 const GROUP_CONFIGS_MAX: usize = 1_000;
 
-/// The metadata after the entries that were applied so far.
+/// The metadata after all log entries applied so far.
 ///
-/// Readers share the image. A change copies it, but not the topics that stay as they are.
+/// The image is shared with readers and copied on write. Unchanged topics are not copied.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetadataState {
     image: Arc<MetadataImage>,
@@ -57,16 +57,15 @@ impl Changes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "what has changed must be stored"]
 pub struct Applied {
-    /// The result for the proposer.
+    /// The result to return to the node that proposed the command.
     pub outcome: CommandResult,
     /// The keys whose [`MetadataState::record`] has changed.
     pub changed: Vec<MetadataKey>,
-    /// What the controller has decided.
+    /// The elections, fencing and ISR changes that the command caused.
     pub effects: Vec<Effect>,
 }
 
 impl MetadataState {
-    /// The current image.
     pub fn image(&self) -> &Arc<MetadataImage> {
         &self.image
     }
@@ -207,8 +206,8 @@ impl MetadataState {
         Ok(MetadataKey::Cluster)
     }
 
-    /// Replaces the cluster's configs and recomputes the typed configs of all topics. Topics whose configs do not
-    /// change stay shared.
+    /// Replaces the cluster's configs and recomputes each topic's effective configs. A topic whose configs do not
+    /// change is not copied.
     fn configure(&mut self, config: Option<BTreeMap<String, String>>) {
         let image = self.image_mut();
         image.topic_defaults = config.as_ref().map(cluster_config::topic_defaults).unwrap_or_default();
@@ -256,7 +255,7 @@ impl MetadataState {
         changed
     }
 
-    /// A topic without partitions.
+    /// Builds a topic's metadata, still without partitions.
     fn new_topic(
         &self,
         id: TopicId,

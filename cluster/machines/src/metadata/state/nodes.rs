@@ -1,4 +1,4 @@
-//! The commands about nodes: registration, fencing, controlled shutdown, draining.
+//! Applies the commands that register, fence, shut down and drain nodes.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,14 @@ use tidegate_types::{LeaderEpoch, NodeId};
 use super::{Changes, MetadataState};
 use crate::metadata::election::{Effect, mark_at_risk};
 
-/// A recovery raises each leader epoch by this much, because clients may have seen epochs that the remaining node has
-/// not.
+/// How much each leader epoch is raised when the cluster is recovered from one surviving node. That node's metadata may
+/// be stale, and the new epochs must exceed any that clients have seen.
 const RECOVERY_EPOCHS: i32 = 10_000;
 
 impl MetadataState {
-    /// Registers a process of a node, and fences the previous one. The node stays eligible for its partitions unless it
-    /// can have lost acknowledged records of them.
+    /// Registers a new process of a node, and fences the previous process. The node's replicas leave the ISR. For later
+    /// elections, they are marked as lost if the data directory is new, as possibly lost if acknowledged but unsynced
+    /// writes may be gone, and as restarted in all other cases.
     pub(super) fn register_node(&mut self, node: Node, changes: &mut Changes) -> Result<(), CommandRejection> {
         let node_id = node.node_id;
         let process = &node.process;
@@ -78,11 +79,12 @@ impl MetadataState {
         self.settle_all(changes, |rules, id, partition| {
             let may_have_lost_power = partition.election.loss_risks.get(&node_id) == Some(&LossRisk::MaybeLost);
             let risk = match rules.config.durability {
-                // Each replica may lose records in a power cut, and one of them has to lead again.
+                // With this durability, a power failure can cost every replica records, and one of them must still be
+                // electable.
                 Durability::Replicated if lost.contains(&id) && may_have_lost_power => LossRisk::MaybeLost,
                 _ if lost.contains(&id) => LossRisk::Lost,
                 _ if !failed.contains(&id) => return,
-                // Its report will say that the log cannot be opened.
+                // The node's log end report will say that the log cannot be opened.
                 _ => LossRisk::Restarted,
             };
             mark_at_risk(partition, node_id, risk);
@@ -132,7 +134,8 @@ impl MetadataState {
         Ok(())
     }
 
-    /// Fences all nodes. `node_id` will lead each partition of which it has a replica, whatever that lacks.
+    /// Recovers the cluster from one surviving node. All nodes are fenced, and `node_id` will then lead every partition
+    /// of which it has a replica, even if that replica lacks records.
     pub(super) fn recover_from(&mut self, index: u64, node_id: NodeId, changes: &mut Changes) {
         for node in self.image_mut().nodes.values_mut() {
             node.state = NodeState::Fenced;
@@ -158,7 +161,7 @@ impl MetadataState {
         Ok(MetadataKey::Node(node_id))
     }
 
-    /// A node that is to be changed, if it is as the proposer has seen it.
+    /// Returns a node for modification, provided that it has not changed since the proposer read the metadata.
     fn node_if(
         &mut self,
         node_id: NodeId,

@@ -1,4 +1,4 @@
-//! The commands about partitions: in-sync replicas, requested elections, reassignments.
+//! Applies the commands that change partitions: ISR changes, requested elections and reassignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::metadata::election::{
     Effect, ElectionKind, Rules, elect, join_in_sync, leave_in_sync, mark_at_risk, set_replicas,
 };
 
-/// Reassignments that have ended and are remembered.
+/// The number of finished reassignments that are remembered.
 const ENDED_REASSIGNMENTS_MAX: usize = 100;
 
 impl MetadataState {
@@ -55,8 +55,8 @@ impl MetadataState {
             self.settle_topic(id, changes, |rules, index, partition| {
                 let change = wanted.get(&index).filter(|change| change.partition_epoch == partition.partition_epoch)?;
                 let leader = partition.leader?;
-                // Also if nothing else changes: the leader waits for a new epoch, and a delayed copy of the command
-                // must have no effect.
+                // Raise the epoch even if nothing else changes: the leader waits for a new epoch, and a delayed
+                // duplicate of the command must have no effect.
                 partition.partition_epoch += 1;
                 leave_in_sync(partition, |node| node != leader && change.leaving.contains(&node));
                 for (node, _) in change.joining.iter().filter(|(node, since)| image.online_since(*node) == Some(*since))
@@ -69,8 +69,8 @@ impl MetadataState {
         }
     }
 
-    /// A leader that resigns is elected again only if no other replica is known to be complete. It then has a new
-    /// epoch.
+    /// Handles the resignation of leaders. A leader that resigns is re-elected, in a new epoch, only if no other
+    /// replica is known to have all acknowledged records.
     pub(super) fn resign(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
             self.settle_topic(id, changes, |_, index, partition| {
@@ -81,8 +81,8 @@ impl MetadataState {
         }
     }
 
-    /// Takes the reports of a node that is still online under `since`. A report is skipped if its partition has had a
-    /// leader since.
+    /// Stores a node's log end reports, provided that it has stayed online since the metadata entry `since`. A report
+    /// is ignored if its partition has had a leader in the meantime.
     pub(super) fn report_logs(&mut self, node_id: NodeId, since: u64, logs: &[LogReport], changes: &mut Changes) {
         if self.image.online_since(node_id) != Some(since) {
             return;
@@ -97,7 +97,8 @@ impl MetadataState {
         }
     }
 
-    /// The new epoch ends all calls of the damaged replica, so no leader counts on what it has reported before.
+    /// Marks a node's damaged replicas as lost and starts a new leader epoch. The new epoch invalidates the replica's
+    /// earlier fetches, so no leader relies on the offsets that it reported.
     pub(super) fn discard_replicas(
         &mut self,
         node_id: NodeId,
@@ -192,7 +193,7 @@ impl MetadataState {
         self.cancel_moves(|_, moving| moving.reassignment == id, changes)
     }
 
-    /// Cancels all moves that `is_meant` selects, or none.
+    /// Cancels the partition moves that `is_meant` selects. If any of them cannot be cancelled, none is.
     pub(super) fn cancel_moves(
         &mut self,
         is_meant: impl Fn(PartitionId, &PartitionMove) -> bool,
@@ -226,7 +227,7 @@ impl MetadataState {
         Ok(())
     }
 
-    /// Calls `edit` for each partition of the cluster, and then applies the rules to it.
+    /// Calls `edit` for every partition in the cluster, and then applies the election rules to the partition.
     pub(super) fn settle_all(
         &mut self,
         changes: &mut Changes,
@@ -240,8 +241,8 @@ impl MetadataState {
         }
     }
 
-    /// Calls `edit` for each partition of a topic, and then applies the rules to it, with the election that `edit` asks
-    /// for. Each partition that has changed gets a new partition epoch.
+    /// Calls `edit` for every partition of a topic, and then applies the election rules, including any election that
+    /// `edit` requests. Every changed partition gets a new partition epoch.
     pub(super) fn settle_topic(
         &mut self,
         id: TopicId,

@@ -1,4 +1,4 @@
-//! The commands that change the definitions of queues.
+//! Applies the commands that create, change and delete queue definitions.
 
 use std::sync::Arc;
 
@@ -49,7 +49,8 @@ impl MetadataState {
         Ok(())
     }
 
-    /// Binds the queues that ran as a mere name to the user that now has it, so that they stop when it is deleted.
+    /// Handles queues that act with the permissions of a principal that had no user account. If a user with that name
+    /// now exists, the queue is tied to that user, so that deleting the user stops the queue.
     pub(super) fn bind_queues_to_users(&mut self, changes: &mut Changes) {
         let bound = |queue: &Arc<QueueDefinition>| {
             let unbound = queue.runs_as.as_ref().filter(|it| it.credential.user_since.is_none())?;
@@ -64,7 +65,8 @@ impl MetadataState {
         }
     }
 
-    /// Gives a topic with dead letters a `cleanup.policy` of its own, so that no default of the cluster compacts it.
+    /// Sets an explicit `cleanup.policy` on a dead-letter topic, so that a cluster-wide default cannot turn on
+    /// compaction for it.
     pub(super) fn protect_dead_letters(&self, topic: &mut Topic) -> Result<(), CommandRejection> {
         let uses_topic = |queue: &Arc<QueueDefinition>| queue.settings.dead_letter_topic.as_ref() == Some(&topic.name);
         if !self.image.queues.values().any(uses_topic) {
@@ -78,8 +80,9 @@ impl MetadataState {
         if topic.config.cleanup_policy.compact { Err(CommandRejection::CompactedDeadLetters) } else { Ok(()) }
     }
 
-    /// Checks that the queues of a topic have room for its `added` partitions. They may grow to twice the limit for new
-    /// queues, so that a cluster with many queues can still enlarge its topics.
+    /// Rejects adding `added` partitions to a topic if the queues that read it would grow too large. Each queue weighs
+    /// 1, plus 1 per 256 partitions. The cluster's total may reach twice `QUEUES_MAX` here, so that topics can still
+    /// grow when no more queues can be created.
     pub(super) fn check_growth_of_queues(&self, topic: &Topic, added: usize) -> Result<(), CommandRejection> {
         let queues = || self.image.queues.values();
         let readers = queues().filter(|queue| queue.settings.topics.contains(&topic.name)).count();

@@ -1,4 +1,4 @@
-//! The state as records and as a snapshot.
+//! Converts the metadata state to and from stored records and snapshots.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::metadata::codec::{self, CodecError};
 use crate::metadata::records::{self, NodeRecord, ProducerRecord, StateRecord, TopicRecord};
 
 impl MetadataState {
-    /// The record of `key`; `None` if there is none.
+    /// Encodes the metadata entry to store under `key`; `None` if the entry does not exist.
     pub fn record(&self, key: &MetadataKey) -> Option<Vec<u8>> {
         match key {
             MetadataKey::Cluster => {
@@ -31,7 +31,7 @@ impl MetadataState {
         }
     }
 
-    /// All keys that have a record.
+    /// The storage keys of all metadata entries.
     pub fn keys(&self) -> Vec<MetadataKey> {
         let cluster = self.image.cluster_id.map(|_| MetadataKey::Cluster);
         let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);

@@ -1,4 +1,5 @@
-//! The calls for HTTP clients. Such a client knows only the id of its transaction, so each one has its own epoch.
+//! Handles the transaction calls of HTTP clients. An HTTP client knows only its transaction id, so every transaction
+//! gets its own producer epoch.
 
 use std::time::Duration;
 
@@ -10,9 +11,10 @@ use super::{CallBatch, Decision, Transactions, Wakeup};
 use crate::transactions::calls::{Access, Begin, Ended, NamedProducer, Reply, RequestKey, Write, WrittenStep};
 use crate::transactions::state::{ENTRY_BYTES, Holder, PARTITION_BYTES, PARTITIONS_MAX, Phase, Producer, Transaction};
 
-/// The node that writes a step has checked its caller at the begin of the step.
+/// Access that skips ownership checks, for the node that reports the result of a transactional write. The client was
+/// already authorized when the write started.
 const WRITER: Access = Access { caller: None, scope: None, credential: None, reaches_all: true };
-/// The longest time for one step of a long transaction.
+/// The timeout for one request (step) of a multi-request transaction.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a coordinator knows of a transaction.
@@ -22,14 +24,15 @@ enum TransactionLookup<'t> {
         holder: Holder,
         open: &'t Transaction,
     },
-    /// `waits_for` is its name while its markers are under way.
+    /// The commit or abort has been decided. While its markers are being written, `waits_for` is the transactional id
+    /// to wait on.
     Decided {
         ended: Ended,
         waits_for: Option<TransactionalId>,
     },
 }
 
-/// The error for a call that needs an open transaction.
+/// The error to return when a call needs an open transaction but the transaction has ended.
 fn refusal(ended: &Ended) -> Error {
     ended.reason.map_or(TransactionError::Committed, TransactionError::Aborted).into()
 }
@@ -58,7 +61,7 @@ impl Transactions {
         let partitions = write.iter().flat_map(Write::partitions).count();
         self.producers.check_room(owner.as_ref(), ENTRY_BYTES + partitions * PARTITION_BYTES, write.is_none())?;
         let name = name.map(|name| name.id).or_else(|| self.producers.free_slot(self.partition));
-        let name = name.ok_or_else(|| Error::Internal("no slot has a valid name".to_owned()))?;
+        let name = name.ok_or_else(|| Error::Internal("cannot generate an internal transactional id".to_owned()))?;
 
         let id = self.open(&name, timeout, batch, |transaction| {
             transaction.owner = owner;
@@ -73,7 +76,7 @@ impl Transactions {
         Ok(Reply::Begun(id).now())
     }
 
-    /// The reply for a request whose key is committed or under way.
+    /// The reply for a request whose idempotency key belongs to a committed or running transaction.
     pub(super) fn find_key(&self, key: RequestKey, attempt: Option<u64>) -> Result<Option<Decision>, Error> {
         let (ended, waits_for) = match self.producers.with_key(key.id) {
             Some((name, producer)) => match producer.unfinished() {
@@ -94,7 +97,8 @@ impl Transactions {
         }
     }
 
-    /// Checks the epoch of a name. Returns a reply unless the name can begin a transaction now.
+    /// Checks the caller's epoch for a transactional id. Returns `None` if a transaction can start now, and otherwise
+    /// the reply to send.
     fn clear_name(
         &mut self,
         name: &NamedProducer,
@@ -119,7 +123,7 @@ impl Transactions {
         match attempt {
             Some(attempt) if earlier.is_written_by(attempt) => return Ok(Some(Reply::Begun(earlier.id).now())),
             Some(_) if is_long_and_open => return Err(TransactionError::Conflict.into()),
-            // The answer to the earlier begin may be lost.
+            // The response to the earlier `Begin` may have been lost.
             None if is_long_and_open => self.decide(&name.id, Some(AbortReason::Fenced), batch),
             _ => {}
         }
@@ -149,7 +153,7 @@ impl Transactions {
             return Err(TransactionError::OutOfTurn { expected: open.steps, received: number }.into());
         }
         if !open.has_room_for(&write) {
-            let detail = format!("a transaction has at most {PARTITIONS_MAX} partitions, and as many groups");
+            let detail = format!("a transaction has at most {PARTITIONS_MAX} partitions and {PARTITIONS_MAX} groups");
             return Err(Error::Invalid(vec![Violation { pointer: "/produce".to_owned(), code: "too-many", detail }]));
         }
 
@@ -265,7 +269,8 @@ impl Transactions {
             self.decide(name, Some(AbortReason::Fenced), batch);
         }
 
-        // By the clock, an epoch is also above those from before the name has expired.
+        // The epoch is derived from the clock, so it also exceeds the epochs used before the transactional id last
+        // expired.
         let mut producer = self.take_or_new(name);
         let epoch = batch.wall.millis().max(last.unwrap_or(0).saturating_add(1));
         // One of Kafka's clients may have used sequences of the current epoch.
@@ -295,8 +300,11 @@ impl Transactions {
         Ok(Reply::Described(Vec::from_iter(description)).now())
     }
 
+    /// Looks up a transaction for a caller.
+    ///
     /// # Errors
-    /// [`TransactionError::NotFound`] if the transaction is foreign, or may have been committed and forgotten.
+    /// [`TransactionError::NotFound`] if the transaction belongs to another caller, or may have been committed and
+    /// forgotten.
     fn find(
         &mut self,
         id: TransactionId,

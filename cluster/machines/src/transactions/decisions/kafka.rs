@@ -1,4 +1,5 @@
-//! The calls for Kafka's clients. Their open transactions are recorded, so they outlast a change of the coordinator.
+//! Handles the transaction calls of Kafka clients. Their open transactions are written to the log, so they survive a
+//! change of coordinator.
 
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use super::{CallBatch, Decision, Transactions};
 use crate::transactions::calls::{ClientConnection, GuardsRevoked, KafkaCall, Reply};
 use crate::transactions::state::{ENTRY_BYTES, Holder, LastRequest, PARTITION_BYTES, Phase, Producer, Transaction};
 
-/// The partitions of one transaction. They have to fit into one record.
+/// The maximum number of partitions in one transaction. The list must fit into one record.
 const PARTITIONS_MAX: usize = 10_000;
 
 impl Producer {
-    /// The last transaction, if it has ended with this id and epoch, and its client still holds the name.
+    /// The last transaction, if it was decided with this producer id and epoch and its client still holds the
+    /// transactional id.
     fn decided_as(&self, presented: ProducerEpoch) -> Option<&Transaction> {
         let last = self.transaction.as_ref().filter(|last| last.phase != Phase::Open && last.id.producer == presented);
         last.filter(|last| self.holder == Holder::Kafka && last.reason != Some(AbortReason::Fenced))
@@ -53,7 +55,8 @@ impl Transactions {
             KafkaCall::End { producer, outcome, keeps_epoch, revoked } => {
                 match self.held_by(name, producer)?.open() {
                     Some(_) => {}
-                    // The client does not know whether its transaction has begun. An empty one raises its epoch.
+                    // The client does not know whether its transaction has started. Aborting an empty transaction
+                    // raises its epoch.
                     None if outcome == Outcome::Abort && !keeps_epoch => {
                         self.add(name, producer, &[], None, None, batch)?
                     }
@@ -144,7 +147,7 @@ impl Transactions {
         if begins {
             self.open(name, producer.timeout, batch, |transaction| {
                 transaction.owner = owner;
-                // Its outcome would take the memory of those that HTTP clients ask for.
+                // Do not remember the outcome: it would displace outcomes that HTTP clients ask for.
                 transaction.id.is_single_request = true;
             });
         }
@@ -161,10 +164,10 @@ impl Transactions {
         Ok(())
     }
 
-    /// Whether an end is a repeated call.
+    /// Whether an `EndTxn` is a retry for a transaction that is already decided.
     ///
     /// # Errors
-    /// The other outcome, if the transaction has that.
+    /// The transaction was decided with the opposite outcome.
     fn has_ended(
         &self,
         name: &TransactionalId,
@@ -181,14 +184,16 @@ impl Transactions {
         }
     }
 
-    /// Prepares the open transaction for markers that name first offsets. Returns [`Reply::RevokeGuards`] until it has them.
+    /// Prepares to end a transaction without raising the epoch, which requires its first offset in each partition.
+    /// Returns [`Reply::RevokeGuards`] until the caller supplies these offsets.
     fn keep_epoch(
         &mut self,
         name: &TransactionalId,
         revoked: Option<GuardsRevoked>,
         connection: Option<ClientConnection>,
     ) -> Result<Option<Reply>, TransactionError> {
-        // A late copy of an earlier end is on an older connection, which has carried no later request.
+        // Detect a delayed duplicate of an earlier `EndTxn`: it arrives on an older connection that has carried no
+        // later request.
         if let Some((last, connection)) = self.producers.get(name).and_then(|it| it.last_request).zip(connection)
             && last.connection != Some(connection.number)
             && connection.accepted_at <= last.not_after
@@ -215,8 +220,10 @@ impl Transactions {
         Ok(revoke)
     }
 
+    /// Returns a transactional id's producer, after checking the producer id and epoch that the client sent.
+    ///
     /// # Errors
-    /// [`TransactionError::NotFound`] if the name has another id; [`Error::ProducerFenced`].
+    /// [`TransactionError::NotFound`] if the transactional id has a different producer id; [`Error::ProducerFenced`].
     fn held_by(&self, name: &TransactionalId, presented: ProducerEpoch) -> Result<&Producer, Error> {
         match self.producers.get(name) {
             Some(producer) if producer.holder != Holder::Kafka => Err(producer.fenced()),

@@ -1,6 +1,7 @@
-//! The rules of a coordinator: how transactions open, are decided and end. They have no clock and do no I/O.
+//! The transaction coordinator's logic for opening, deciding and completing transactions. It has no clock and does no
+//! I/O.
 //!
-//! [`http`] and [`kafka`] have the calls of the two kinds of clients.
+//! [`http`] and [`kafka`] handle the calls of the two kinds of client.
 
 mod http;
 mod kafka;
@@ -25,13 +26,13 @@ use crate::coordinator::wire::WireError;
 
 pub(super) type CallBatch = crate::coordinator::CallBatch<LogRecord>;
 
-/// A name without a transaction for this long is deleted, as with Kafka's `transactional.id.expiration.ms`.
+/// A transactional id that is unused for this long is deleted, as with Kafka's `transactional.id.expiration.ms`.
 const NAME_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// The time between two removals of old names and outcomes.
+/// The interval at which expired transactional ids and outcomes are removed.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the record of a finished transaction waits for another write.
+/// How long a transaction's completion record is held back so that it can share a write with other records.
 const COMPLETION_DELAY: Duration = Duration::from_secs(1);
-/// The key of the tombstones that only prove the leadership.
+/// The key of the tombstones that are written only to prove that this coordinator is still the leader.
 const CONFIRMATION_KEY: &str = "__confirmation";
 
 /// The state of one partition of `__transaction_state`.
@@ -39,21 +40,22 @@ const CONFIRMATION_KEY: &str = "__confirmation";
 pub(super) struct Transactions {
     partition: PartitionIndex,
     epoch: LeaderEpoch,
-    /// New producer ids are derived from it. It differs in each replay.
+    /// The seed for new producer ids. It is different after every replay.
     seed: u64,
     producers: Producers,
     pub(super) outcomes: Outcomes,
-    /// Records that no answer waits for. If they are lost, the markers are sent again.
+    /// Completion records that have not been written yet. No reply waits for them; if they are lost, the transaction
+    /// markers are sent again.
     completions: Vec<LogRecord>,
     completions_due: Option<Instant>,
     cleanup_at: Option<Instant>,
-    /// The markers to send when the records of the step are acknowledged.
+    /// The commit or abort markers to send once their decisions are written to the log and acknowledged.
     pub(super) endings: Vec<PendingMarkers>,
-    /// The names whose waiting callers go on.
+    /// The transactional ids whose waiting callers must be woken.
     pub(super) woken: Vec<Wakeup>,
 }
 
-/// The markers of one decision.
+/// The commit or abort markers still to be written for a decided transaction.
 #[derive(Debug, Clone)]
 pub struct PendingMarkers {
     pub id: TransactionId,
@@ -65,22 +67,23 @@ pub struct PendingMarkers {
 pub struct AddressedMarker {
     pub of: PartitionRef,
     pub marker: Marker,
-    /// The last stable offset at which readers get all records of the transaction.
+    /// The offset that the partition's last stable offset must reach before `read_committed` consumers see all of the
+    /// transaction's records.
     pub visible_at: Option<Offset>,
 }
 
-/// A step or a transaction of a name has ended.
+/// Tells waiting callers that a transactional id's current write request or transaction has ended.
 #[derive(Debug, Clone)]
 pub(super) struct Wakeup {
     pub(super) name: TransactionalId,
     pub(super) is_visible: bool,
 }
 
-/// A reply, and when it leaves.
+/// A reply, and when to send it.
 #[derive(Debug, Clone)]
 pub(super) struct Decision {
     pub(super) reply: Reply,
-    /// The reply waits until this name is [`Wakeup`], but not for long.
+    /// If set, the reply is delayed until the next [`Wakeup`] for this transactional id, or until a short timeout.
     pub(super) waits_for: Option<TransactionalId>,
 }
 
@@ -93,7 +96,8 @@ impl Reply {
         Decision { reply: self, waits_for: Some(name.clone()) }
     }
 
-    /// The reply for a caller whose wait has ended in time.
+    /// Updates a delayed reply just before it is sent: an `Ended` reply learns whether `read_committed` consumers can
+    /// now see the transaction.
     pub(super) fn when(mut self, woken: &Wakeup) -> Self {
         if let Self::Ended(ended) = &mut self {
             ended.is_visible = woken.is_visible;
@@ -125,7 +129,7 @@ impl Transactions {
 
         self.outcomes.note_record(producer.updated_at);
 
-        // Only the decision has the key and the results.
+        // Only the decision record contains the idempotency key and the results.
         if let Some(last) = producer.transaction.as_ref().filter(|last| last.phase == Phase::Ended)
             && let Some(mut ended) = before.and_then(|before| before.ended(&name)).filter(|ended| ended.id == last.id)
         {
@@ -133,13 +137,13 @@ impl Transactions {
             self.outcomes.add(ended, None);
         }
 
-        // An earlier coordinator may have begun a transaction without a record.
+        // An earlier coordinator may have started a transaction without logging it.
         producer.is_spent = producer.holder != Holder::Kafka;
         self.producers.insert(&name, Box::new(producer));
         Ok(())
     }
 
-    /// Ends the replay. Decisions are carried out, and open transactions keep their deadlines.
+    /// Completes the replay. Sends the markers of decided transactions, and restores the deadlines of open ones.
     pub(super) fn begin(&mut self, batch: &mut CallBatch) {
         for name in self.producers.names(|producer| producer.unfinished().is_some()) {
             self.producers.change(&name, |Producer { transaction, timeout, last_request, .. }| {
@@ -154,7 +158,8 @@ impl Transactions {
         self.expire(batch);
     }
 
-    /// Aborts the transactions whose step was being written by a node that is gone, or whose credential was revoked.
+    /// Aborts each open transaction whose credential was revoked, or whose write in progress is on a node that has been
+    /// fenced or restarted since the write began.
     pub(super) fn refresh(&mut self, image: &MetadataImage, batch: &mut CallBatch) {
         let is_gone = |write: &Write| {
             let node = image.nodes.get(&write.node).filter(|node| Some(node.since) > write.online_since);
@@ -189,7 +194,7 @@ impl Transactions {
             Call::Claim { name, owner, follows } => self.claim(&name, owner, follows, batch),
             Call::Kafka { name, call, connection } => {
                 let decision = self.answer_kafka(&name, call, connection, batch);
-                // The transaction goes on with the next coordinator, so a replaced one must give no answer.
+                // A Kafka transaction survives a failover, so a deposed coordinator must not reply.
                 if !matches!(decision, Ok(Decision { reply: Reply::Busy | Reply::RevokeGuards { .. }, .. })) {
                     self.confirm(batch);
                 }
@@ -210,14 +215,14 @@ impl Transactions {
             }
         };
 
-        // The caller may have its epoch from a later coordinator.
+        // The caller may have received its epoch from a newer coordinator.
         if matches!(decision, Err(Error::ProducerFenced { .. })) {
             self.confirm(batch);
         }
         decision
     }
 
-    /// Aborts the transactions whose deadline has passed, and removes old names and outcomes.
+    /// Aborts the transactions that have timed out, and removes expired transactional ids and outcomes.
     pub(super) fn expire(&mut self, batch: &mut CallBatch) {
         self.outcomes.keys.tick(batch.now);
         while let Some((_, name)) = self.producers.next_deadline().filter(|(at, _)| *at <= batch.now).cloned() {
@@ -232,7 +237,7 @@ impl Transactions {
 
         self.cleanup_at = Some(batch.now + CLEANUP_INTERVAL);
         self.outcomes.expire(batch.now);
-        // A begin can arrive after the revocation of its credential.
+        // A `Begin` can arrive after its credential has been revoked.
         self.abort_revoked(batch);
 
         let wall = batch.time_for_ages;
@@ -252,18 +257,18 @@ impl Transactions {
         ProducerEpoch::first(self.partition, SipHasher13::new().hash(&self.seed.to_le_bytes()))
     }
 
-    /// Takes the producer of a name out, or makes one.
+    /// Removes and returns a transactional id's producer, or creates a new producer.
     fn take_or_new(&mut self, name: &TransactionalId) -> Box<Producer> {
         self.producers.take(name).unwrap_or_else(|| Box::new(Producer::new(self.new_producer())))
     }
 
-    /// Checks that `owner` can become the owner of a name.
+    /// Checks that this transactional id fits within the memory limit of the user `owner`.
     fn check_room_for_name(&self, name: &TransactionalId, owner: Option<&Principal>) -> Result<(), Error> {
         let is_owner = self.producers.get(name).is_some_and(|producer| producer.owner.as_ref() == owner);
         if is_owner { Ok(()) } else { self.producers.check_room(owner, ENTRY_BYTES, false) }
     }
 
-    /// Opens a transaction for a name that has no unfinished one. `prepare` completes it.
+    /// Opens a transaction for a transactional id that has no unfinished one. `prepare` fills in the remaining fields.
     fn open(
         &mut self,
         name: &TransactionalId,
@@ -293,7 +298,7 @@ impl Transactions {
         self.producers.change(name, |producer| producer.transaction.as_mut().map_or((), change));
     }
 
-    /// Commits the open transaction of a name, or aborts it for a reason.
+    /// Commits a transactional id's open transaction, or aborts it if `reason` is set.
     fn decide(&mut self, name: &TransactionalId, reason: Option<AbortReason>, batch: &mut CallBatch) {
         let fresh = self.new_producer();
         self.producers.change(name, |producer| {
@@ -303,7 +308,8 @@ impl Transactions {
             transaction.deadline = None;
             transaction.credential = None;
 
-            // A late batch would keep the producer's next transactions out of its partition for a while.
+            // If a write is in flight, switch to a new producer id: a late batch would block this id's next
+            // transactions in its partition for a while.
             producer.is_spent = transaction.writing.take().is_some();
             producer.updated_at = batch.wall;
             if !transaction.keeps_epoch {
@@ -314,7 +320,7 @@ impl Transactions {
         self.send_markers(name);
     }
 
-    /// Sends the markers of a name's transaction, if that is decided.
+    /// Queues the markers of a transactional id's transaction, if it is decided.
     fn send_markers(&mut self, name: &TransactionalId) {
         let transaction = self.producers.get(name).and_then(Producer::unfinished);
         let Some(transaction) = transaction.filter(|it| it.phase == Phase::Ending) else { return };
@@ -368,7 +374,7 @@ impl Transactions {
         Reply::Orphans { orphans: open, coordinator_epoch: self.epoch }
     }
 
-    /// Writes the state of a name.
+    /// Writes a transactional id's state to the log.
     fn record(&mut self, name: &TransactionalId, batch: &mut CallBatch) {
         self.write_completions(batch);
         batch.records.push(log_record::encode(name.as_str(), self.producers.get(name)));
@@ -379,8 +385,9 @@ impl Transactions {
         self.completions_due = None;
     }
 
-    /// Makes the answers of the step wait for a write, which a replaced coordinator cannot finish. Each answer that
-    /// rests on not knowing something needs this.
+    /// Proves that this node is still the coordinator, by making the pending replies wait for a log write that a
+    /// deposed coordinator cannot complete. For example, a reply that a transaction is unknown needs this proof,
+    /// because a newer coordinator may know the transaction.
     fn confirm(&mut self, batch: &mut CallBatch) {
         self.write_completions(batch);
         if batch.records.is_empty() {

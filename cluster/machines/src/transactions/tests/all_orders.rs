@@ -1,7 +1,7 @@
-//! Two transactions on two partitions, under all orders of their messages.
+//! Model-checks two transactions on two partitions under every ordering of their messages.
 //!
-//! A message that was sent can arrive at any later time, and any number of times. The coordinator is replaced once, at
-//! any moment. The old one goes on answering, but cannot write.
+//! A message can arrive at any time after it was sent, and any number of times. The coordinator is replaced once, at
+//! any moment. The old coordinator keeps replying, but cannot write.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -21,7 +21,7 @@ enum Client {
     Long,
     /// Two long transactions at any time.
     Overlapping,
-    /// It has one epoch for both. Its connection keeps its own messages in order.
+    /// A Kafka client that uses one epoch for both transactions. Its connection keeps its messages in order.
     OldKafka,
 }
 
@@ -56,7 +56,7 @@ struct SentMarker {
     of: Option<TransactionId>,
 }
 
-/// The states of coordinators and the markers, each under a number. So a world is small, and a request is decided once.
+/// Interns coordinator states and markers as numbers, so that a world is small and each request is evaluated only once.
 struct Model {
     client: Client,
     coordinators: Vec<Coordinator>,
@@ -217,7 +217,7 @@ impl Model {
                     requests.push(Request::End { id, attempt: number as u64, outcome, first_offsets });
                 }
             }
-            // A question can arrive after the partition has got the marker.
+            // A partition's query to the coordinator can arrive after the partition has received the marker.
             let open =
                 |at| OpenInPartition { of: partition(at), producer: id.producer, first_offset: first_offset(number) };
             requests.extend(holders().map(open).map(Request::Ask));

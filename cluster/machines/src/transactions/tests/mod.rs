@@ -1,4 +1,4 @@
-//! The pure rules of a coordinator, with a log in memory.
+//! Tests the transaction coordinator's logic with an in-memory log.
 
 mod all_orders;
 mod scenarios;

@@ -1,4 +1,4 @@
-//! Single stories: deadlines, epochs, limits, and what a replay keeps.
+//! Scenario tests for deadlines, epochs, limits, and the state that survives a replay.
 
 use tidegate_model::error::{AbortReason, TransactionError};
 use tidegate_model::security::principal::Principal;
@@ -223,7 +223,7 @@ fn a_transaction_of_kafka_outlasts_a_failover_until_its_deadline() {
     assert_eq!(coordinator.kafka(end(producer)), Err(ErrorCode::ProducerFenced));
 }
 
-/// Each commit is repeated after a failover. All records are read as they were written, and no part of one is.
+/// Each commit is retried after a failover. Every record decodes to what was written, and no truncated record decodes.
 #[test]
 fn the_last_epoch_is_followed_by_a_new_id() {
     let mut coordinator = Coordinator::new();
@@ -251,7 +251,7 @@ fn the_last_epoch_is_followed_by_a_new_id() {
     }
 }
 
-/// The end of no step is reported.
+/// No step reports its completion.
 #[test]
 fn steps_have_a_limit_on_their_results_and_on_their_time() {
     let mut coordinator = Coordinator::new();
@@ -266,7 +266,8 @@ fn steps_have_a_limit_on_their_results_and_on_their_time() {
     assert_eq!(coordinator.commit(ids[49]), Ok(()));
 }
 
-/// A partition may have taken a batch since its seal: it has got a pass, or another coordinator may have given one.
+/// A partition may have accepted a batch since its guards were revoked, because this coordinator or another one has
+/// verified a new guard.
 #[test]
 fn a_verification_or_a_failover_restarts_guard_revocation() {
     let mut coordinator = Coordinator::new();
@@ -317,7 +318,7 @@ fn a_holder_gets_a_new_epoch_until_it_is_fenced() {
     }
 }
 
-/// Its sequences begin at 0, so the partitions would take its batches for duplicates.
+/// The HTTP client's sequences start at 0, so the partitions would treat its batches as duplicates.
 #[test]
 fn an_http_client_does_not_go_on_with_the_epoch_of_kafkas() {
     let mut coordinator = Coordinator::new();
@@ -326,7 +327,7 @@ fn an_http_client_does_not_go_on_with_the_epoch_of_kafkas() {
     assert_ne!(coordinator.begin(claimed).producer, producer);
 }
 
-/// Later results take the memory. The clock jumps ahead meanwhile.
+/// Newer results evict the key's results, and the clock jumps ahead in the meantime.
 #[test]
 fn a_key_outlasts_its_results() {
     let mut coordinator = Coordinator::new();

@@ -30,17 +30,14 @@ use crate::security::{AccountChange, AuditEvent, AuditKind};
 pub enum Command {
     /// Gives a new cluster its id. This is its first command.
     InitCluster {
-        /// The id of the cluster.
         cluster_id: ClusterId,
-        /// The secret of the cluster.
         secret: ClusterSecret,
-        /// The cluster version.
+        /// The initial cluster version, which determines the commands and formats that nodes may write.
         version: u8,
     },
-    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch. The
-    /// node is fenced until [`Command::UnfenceNode`].
+    /// Registers a node each time it starts. The index of this log entry becomes the node's broker epoch. The node
+    /// stays fenced until [`Command::UnfenceNode`].
     RegisterNode {
-        /// The id of the node.
         node_id: NodeId,
         /// The address for clients, `host:port`.
         client_address: String,
@@ -52,33 +49,28 @@ pub enum Command {
         rack: Option<String>,
         /// The id of the data directory.
         directory_id: Uuid,
-        /// The process that registers.
+        /// Describes this run of the node: its roles, its release, and whether the previous run stopped cleanly.
         process: NodeProcess,
     },
     /// Gives a node its address for Kafka's clients. The next registration of the node removes the address.
     AdvertiseKafka {
-        /// The node.
         node_id: NodeId,
-        /// The broker epoch of the process that listens.
+        /// The node's broker epoch, which identifies the run of the node that opened the Kafka listener.
         broker_epoch: u64,
-        /// The address.
         address: KafkaAddress,
     },
-    /// Begins a new leader epoch in all partitions that a node leads. A rebuild of lost metadata does this, because the
-    /// logs already have records of earlier epochs: an offset names one record only together with an epoch.
+    /// Starts a new leader epoch in every partition that a node leads. Used when lost metadata is rebuilt: the logs
+    /// already contain records from earlier epochs, and an offset identifies a record only together with its epoch.
     RaiseLeaderEpochs {
-        /// The node.
         leader: NodeId,
-        /// The new epochs are also larger than this one.
+        /// An epoch that all the new leader epochs must exceed.
         above: LeaderEpoch,
     },
     /// Creates a topic.
     CreateTopic {
         /// A new random id.
         id: TopicId,
-        /// The name.
         name: TopicName,
-        /// The time of the creation.
         created_at: Timestamp,
         /// The replicas of each partition. The first one is the preferred leader.
         assignments: Vec<Vec<NodeId>>,
@@ -88,23 +80,24 @@ pub enum Command {
         /// versions may accept different values.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         overrides: BTreeMap<String, String>,
-        /// The topic's id in a backup. With it, the topic begins as after [`HistoryChange::BeginRestore`].
+        /// The topic's id in a backup. If set, the topic starts in the restoring state, as after
+        /// [`HistoryChange::BeginRestore`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         saved_id: Option<TopicId>,
-        /// The user in whose share the topic counts.
+        /// The user whose resource limit the topic counts against.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         owner: Option<Principal>,
     },
     /// Changes a topic.
     AlterTopic {
-        /// The topic.
         id: TopicId,
-        /// The number of partitions that the proposer has seen. It only matters if partitions are added.
+        /// The partition count that the proposing node saw, used to detect a concurrent change when partitions are
+        /// added.
         partition_count: u32,
         /// The replicas of each new partition.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         added: Vec<Vec<NodeId>>,
-        /// When they are added; `None` if there are no new partitions.
+        /// When the partitions are added; `None` if there are no new partitions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         added_at: Option<Timestamp>,
         /// Configs to set.
@@ -114,55 +107,43 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         unset: BTreeSet<String>,
     },
-    /// Changes the history of a topic.
-    AlterHistory {
-        /// The topic.
-        id: TopicId,
-        /// The change.
-        change: HistoryChange,
-    },
-    /// Raises the epoch of each partition without a leader to the age of its topic in seconds. The only node of a
-    /// cluster does this at each start. So an older copy of its data directory uses no epoch a second time.
+    /// Records a restore from a backup, or a removal of tombstones, in a topic's metadata.
+    AlterHistory { id: TopicId, change: HistoryChange },
+    /// Raises the leader epoch of every leaderless partition to its topic's age in seconds. A single-node cluster does
+    /// this at every start, so that a node started from an older copy of its data directory never reuses an epoch.
     AgeLeaderEpochs {
-        /// The time of the start.
+        /// When the node started.
         now: Timestamp,
     },
     /// Deletes a topic.
-    DeleteTopic {
-        /// The topic.
-        id: TopicId,
-    },
+    DeleteTopic { id: TopicId },
     /// Claims a block of producer id numbers for one node.
     ClaimProducerIds {
-        /// The number of ids that were claimed before, as the proposer has seen it.
+        /// The start of the block: the number of ids claimed so far, as seen by the proposing node.
         first: i64,
         /// The size of the block.
         count: u32,
     },
-    /// Binds a producer's name to an id and begins the next epoch.
+    /// Registers a producer name with a producer id and starts the name's next epoch, which fences its earlier clients.
     BindProducer {
-        /// The name.
         name: String,
-        /// The id that the name has. If it has none, or if its epochs are used up, a claimed id.
+        /// The name's current id, or a newly claimed id if the name has none or has used up its epochs.
         producer_id: i64,
-        /// The epoch after the name's last one or, for a new name, after the epochs of all removed names. At least
-        /// [`FIRST_ASSIGNED_EPOCH`].
+        /// The producer's new epoch: one above the name's last epoch or, for a new name, above the epochs of all
+        /// removed names. At least [`FIRST_ASSIGNED_EPOCH`].
         ///
         /// [`FIRST_ASSIGNED_EPOCH`]: tidegate_types::producer_id::FIRST_ASSIGNED_EPOCH
         epoch: i64,
     },
-    /// Removes the binding of a name.
+    /// Removes a registered producer name, with its producer id.
     UnbindProducer {
-        /// The name.
         name: String,
-        /// From now on names are bound to larger epochs only. It is at least the epoch of the removed name.
+        /// The epoch above which newly registered producer names start, so that a reused name never repeats an epoch.
+        /// It is at least the removed name's epoch.
         retired_epoch: i64,
     },
-    /// Removes the bindings of all names of one owner.
-    UnbindProducers {
-        /// The owner.
-        owner: Principal,
-    },
+    /// Removes all producer names that one user has registered.
+    UnbindProducers { owner: Principal },
     /// Stores the first configs of a cluster.
     SeedClusterConfig {
         /// The configs, by the names of [`cluster_config`](tidegate_types::cluster_config). The proposer has checked
@@ -186,58 +167,49 @@ pub enum Command {
     },
     /// Puts a fenced node online. The node proposes this when it has opened its logs.
     UnfenceNode {
-        /// The node.
         node_id: NodeId,
-        /// The [`since`](super::node::Node::since) of the fencing that the node has seen.
+        /// The index of the metadata entry that fenced the node ([`since`](super::node::Node::since)), used to reject a
+        /// stale command.
         since: u64,
-        /// Partitions whose log has lost records that could be read before.
+        /// The partitions in which this node's replica has lost records that consumers could read before.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         lost: Vec<PartitionId>,
         /// Partitions whose log could not be opened.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         failed: Vec<PartitionId>,
     },
-    /// Fences a node that does not answer: it leads no partition and is in sync for none.
+    /// Fences an unresponsive node: it loses its leaderships and leaves every ISR.
     FenceNode {
-        /// The node.
         node_id: NodeId,
-        /// The [`since`](super::node::Node::since) that the controller has seen. A delayed command does not fence a
-        /// later process.
+        /// The metadata index of the node's last state change ([`since`](super::node::Node::since)) as seen by the
+        /// controller, so that a delayed command cannot fence a restarted node.
         since: u64,
     },
     /// Begins the controlled shutdown of a node: other replicas take over its partitions.
     StopNode {
-        /// The node.
         node_id: NodeId,
         /// The broker epoch of the process that stops.
         broker_epoch: u64,
     },
     /// Begins or ends the draining of a node. A drained node leads only partitions that no other node can lead.
     DrainNode {
-        /// The node.
         node_id: NodeId,
-        /// Whether it is drained from now on.
+        /// True to move leadership off the node, false to let it lead again.
         drained: bool,
     },
     /// Removes a node without replicas.
-    UnregisterNode {
-        /// The node.
-        node_id: NodeId,
-    },
+    UnregisterNode { node_id: NodeId },
     /// Changes the in-sync replicas of partitions, on behalf of their leaders. Changes with an old partition epoch are
     /// skipped.
-    AlterInSync {
-        /// The changes.
-        changes: Vec<InSyncChange>,
-    },
-    /// Ends the epochs of leaders whose logs have failed. A partition that has another epoch by now is skipped.
+    AlterInSync { changes: Vec<InSyncChange> },
+    /// Makes leaders whose logs have failed step down. A partition whose leader epoch has changed in the meantime is
+    /// skipped.
     Resign {
         /// The partitions, each with the epoch of its leader.
         partitions: Vec<(PartitionId, LeaderEpoch)>,
     },
     /// Elects leaders.
     ElectLeaders {
-        /// The kind of election.
         kind: RequestedElection,
         /// The partitions; `None` means all.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -247,79 +219,63 @@ pub enum Command {
     Reassign {
         /// Each partition with its new replicas, the preferred leader first.
         moves: Vec<(PartitionId, Vec<NodeId>)>,
-        /// The limit for copying, in bytes per second and receiving node.
+        /// The replication throttle for each receiving node, in bytes per second.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         throttle: Option<u64>,
     },
-    /// Gives the partitions of a reassignment that are still being moved their former replicas.
+    /// Cancels a reassignment: partitions that are still being moved return to their former replicas.
     CancelReassignment {
         /// The id of the reassignment.
         id: u64,
     },
-    /// Gives these partitions their former replicas, if they are being moved.
-    CancelMoves {
-        /// The partitions.
-        partitions: BTreeSet<PartitionId>,
-    },
+    /// Cancels the reassignment of these partitions, which return to their former replicas. Partitions that are not
+    /// being moved are ignored.
+    CancelMoves { partitions: BTreeSet<PartitionId> },
     /// Changes the configs of a group, which need not exist.
     AlterGroupConfig {
-        /// The name of the group.
         group: String,
         /// Configs to set, or with `None` to reset. The proposer has checked them.
         config: BTreeMap<String, Option<String>>,
     },
     /// Changes users, tokens, ACLs or quotas.
     Accounts(Box<AccountChange>),
-    /// Changes the accounts and puts an event into the audit outbox: both, or neither.
-    AuditedAccounts {
-        /// The change.
-        change: Box<AccountChange>,
-        /// Its event.
-        event: AuditEvent,
-    },
-    /// Removes events from the audit outbox, because the audit topic has them.
+    /// Changes the accounts and, atomically, queues an audit event in the metadata for the audit topic.
+    AuditedAccounts { change: Box<AccountChange>, event: AuditEvent },
+    /// Removes queued audit events from the metadata, because they have been written to the audit topic.
     AuditWritten {
-        /// Their kind.
         kind: AuditKind,
-        /// The metadata version of the last one.
+        /// The metadata version of the last event to remove.
         through: u64,
     },
-    /// Tells where the logs of a node end, in partitions without a leader.
+    /// Reports where a node's logs end, for partitions that have no leader.
     ReportLogs {
-        /// The node.
         node_id: NodeId,
-        /// The [`since`](super::node::Node::since) under which it is online.
+        /// The metadata index at which the node came online ([`since`](super::node::Node::since)), used to ignore stale
+        /// reports.
         since: u64,
-        /// The logs.
         logs: Vec<LogReport>,
     },
-    /// Gives up the damaged replicas of a node, so that it can copy them anew. Each partition begins a new epoch,
-    /// unless it has another one by now or no other replica is in sync.
+    /// Discards a node's damaged replicas, so that they can be re-replicated. Each partition starts a new leader epoch.
+    /// A partition is skipped if its leader epoch has changed or no other replica is in sync.
     DiscardReplicas {
-        /// The node.
         node_id: NodeId,
         /// The partitions, each with its leader epoch.
         partitions: Vec<(PartitionId, LeaderEpoch)>,
     },
-    /// Elects the leaders of partitions again, uncleanly: their followers may remove acknowledged records that the
-    /// leader lacks.
+    /// Re-elects the current leaders in an unclean election, which allows their followers to truncate acknowledged
+    /// records that the leader lacks.
     AcceptLoss {
         /// The partitions, each with the epoch of its leader.
         partitions: Vec<(PartitionId, LeaderEpoch)>,
     },
-    /// Goes on with the replicas of one node after the majority of the voters was lost. All other nodes are fenced.
-    RecoverFrom {
-        /// The node.
-        node_id: NodeId,
-    },
+    /// Recovers the cluster from one node's replicas after a majority of the voters has been lost. All other nodes are
+    /// fenced.
+    RecoverFrom { node_id: NodeId },
     /// Creates a queue with revision 0, or replaces it by its next revision.
     PutQueue(Box<QueueDefinition>),
     /// Deletes a queue.
-    DeleteQueue {
-        /// The queue.
-        id: QueueId,
-    },
-    /// Stands for a command of the next cluster version in the tests of upgrades. It changes nothing.
+    DeleteQueue { id: QueueId },
+    /// A placeholder for a command of the next cluster version, used in upgrade tests. It changes nothing.
     #[cfg(test)]
     OfNextVersion,
 }
@@ -371,11 +327,11 @@ impl Command {
         }
     }
 
-    /// The rejection of this command in a cluster of a lower version than it needs. Such a command must not reach
-    /// Raft's log, because a node with an older program would fail on it.
+    /// Returns a rejection if this command needs a higher version than `cluster_version`. Such a command must not reach
+    /// the Raft log, because a node with an older release would fail on it.
     pub fn rejection_at(&self, cluster_version: u8) -> Option<CommandRejection> {
         let needed = self.cluster_version();
-        // A cluster that is being founded has version 0.
+        // A cluster that is being bootstrapped has version 0.
         (needed > cluster_version.max(FIRST)).then_some(CommandRejection::VersionTooLow { needed })
     }
 }
@@ -383,31 +339,30 @@ impl Command {
 /// A partition, by the id of its topic.
 pub type PartitionId = (TopicId, PartitionIndex);
 
-/// The in-sync replicas that the leader of a partition asks for.
+/// An ISR change requested by a partition's leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSyncChange {
-    /// The partition.
     pub partition: PartitionId,
-    /// The partition epoch that the leader has seen. If it is the current one, the change raises it.
+    /// The partition epoch that the leader has seen. The change applies only if this epoch is still current, and then
+    /// raises it.
     pub partition_epoch: u32,
-    /// Followers that lag.
+    /// The lagging followers to remove from the ISR.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<NodeId>,
-    /// Followers that have caught up, each with the [`since`](super::node::Node::since) under which it has reported its
-    /// log. A follower that was fenced meanwhile does not join.
+    /// The followers to add to the ISR, each with the metadata index at which it came online
+    /// ([`since`](super::node::Node::since)). A follower that has been fenced since it caught up does not join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<(NodeId, u64)>,
-    /// Confirms the in-sync replicas: all have the log with which the leader began.
+    /// If set, confirms that all in-sync replicas have reached this position: the leader's log end at its election.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch_start: Option<LogEnd>,
 }
 
-/// The log of one replica.
+/// A replica's report of where its log ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogReport {
-    /// The partition.
     pub partition: PartitionId,
-    /// The epoch of its last leader. The replica follows that leader no more.
+    /// The epoch of the partition's last leader, from which the replica has stopped fetching.
     pub leader_epoch: LeaderEpoch,
     /// Where the log ends; `None` if it cannot be opened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -431,7 +386,7 @@ pub enum RequestedElection {
 pub enum CommandResult {
     /// The command was applied.
     Done {
-        /// The index of its entry, which is the first metadata version with the change.
+        /// The index of the command's log entry, which is the first metadata version that includes the change.
         version: u64,
     },
     /// The command was rejected. Nothing was changed.

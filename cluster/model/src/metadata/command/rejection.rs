@@ -1,4 +1,4 @@
-//! Why a command was rejected.
+//! The reasons for which the metadata state machine rejects a command.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{NodeId, PartitionIndex, TopicName};
@@ -10,111 +10,99 @@ use crate::security::AccountRejection;
 #[serde(rename_all = "snake_case")]
 pub enum CommandRejection {
     /// The cluster already has an id.
-    #[error("the cluster exists already")]
+    #[error("the cluster already exists")]
     ClusterExists,
     /// The cluster has no id yet.
     #[error("the cluster does not exist yet")]
     ClusterNotFound,
     /// The cluster already has configs. Only `AlterClusterConfig` changes them.
-    #[error("the cluster has its configs already")]
+    #[error("the cluster's configs are already initialized")]
     ClusterConfigExists,
     /// Another topic has the name or the id.
-    #[error("the topic exists already")]
+    #[error("the topic already exists")]
     TopicExists,
-    /// There is no such topic.
     #[error("there is no such topic")]
     TopicNotFound,
     /// The number of partitions differs from what the proposer has seen.
-    #[error("the topic has {actual} partitions by now")]
+    #[error("the topic was changed concurrently and now has {actual} partitions")]
     PartitionsChanged {
         /// The current number of partitions.
         actual: u32,
     },
     /// The next producer id differs from what the proposer has seen.
-    #[error("the next producer id is {next} by now")]
+    #[error("producer ids were claimed concurrently; the next free id is {next}")]
     ProducerIdsClaimed {
         /// The next id.
         next: i64,
     },
-    /// The binding of the name differs from what the proposer has seen.
-    #[error("the producer has changed")]
+    /// The producer name was registered or removed after the command was prepared.
+    #[error("the producer name was registered or removed concurrently; retry")]
     ProducerChanged,
-    /// The maximum number of names is bound.
-    #[error("no more producers can be bound")]
+    /// The limit on registered producer names has been reached.
+    #[error("the user's limit on producer names is reached; remove unused names with `tidegate producer unbind`")]
     TooManyProducers,
     /// A replica is assigned to a node that is not registered.
     #[error("node {node_id} is not registered")]
-    UnknownNode {
-        /// That node.
-        node_id: NodeId,
-    },
+    UnknownNode { node_id: NodeId },
     /// A partition has no replica or two replicas on one node, or there are no partitions.
-    #[error("the assignment of replicas is not possible")]
+    #[error("invalid replica assignment: each partition needs one or more replicas, all on different nodes")]
     BadAssignment,
     /// The node was fenced, unfenced or registered again since the proposer has seen it.
-    #[error("the state of the node has changed")]
+    #[error("the node's state was changed concurrently; read it again and retry")]
     NodeChanged,
-    /// The node has replicas.
-    #[error("node {node_id} has replicas of {partitions} partitions; move them to other nodes first")]
+    /// The node cannot be removed, because it still has replicas.
+    #[error(
+        "node {node_id} has replicas of {partitions} partitions; move them to other nodes first with \
+         `tidegate partition move`, and then remove the node"
+    )]
     NodeHasReplicas {
-        /// The node.
         node_id: NodeId,
-        /// The number of its replicas.
+        /// The number of partitions with a replica on the node.
         partitions: usize,
     },
     /// A node does not support the cluster version.
     #[error("node {node_id} does not support cluster version {version}")]
-    VersionNotSupported {
-        /// The node.
-        node_id: NodeId,
-        /// The version.
-        version: u8,
-    },
+    VersionNotSupported { node_id: NodeId, version: u8 },
     /// The command needs a higher cluster version.
-    #[error("this needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
-    VersionTooLow {
-        /// That version.
-        needed: u8,
-    },
+    #[error("this change needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
+    VersionTooLow { needed: u8 },
     /// A partition is being moved.
-    #[error("reassignment {id} is moving a partition of the request")]
+    #[error(
+        "reassignment {id} is already moving one of these partitions; wait for it to finish, or cancel it with \
+         DELETE /v1/reassignments/{id}"
+    )]
     ReassignmentInProgress {
-        /// The id of that reassignment.
+        /// The id of the reassignment that is moving the partition.
         id: u64,
     },
-    /// There is no such reassignment.
     #[error("there is no such reassignment")]
     ReassignmentNotFound,
-    /// Only new replicas of a partition have all its records.
+    /// A move cannot be cancelled, because only the partition's new replicas have all its records.
     #[error(
-        "only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first"
+        "cannot cancel the move: only the new replicas of {topic}-{partition} have all its records; \
+         start one of its former replicas first"
     )]
-    CancelLosesRecords {
-        /// The topic.
-        topic: TopicName,
-        /// The partition.
-        partition: PartitionIndex,
-    },
-    /// The maximum number of groups has configs.
-    #[error("no more groups can have configs; reset those of a group that is no longer used")]
+    CancelLosesRecords { topic: TopicName, partition: PartitionIndex },
+    /// The limit on groups with their own configs has been reached.
+    #[error("no more groups can have configs, because the limit is reached; reset the configs of an unused group")]
     TooManyGroupConfigs,
     /// The queue was created, changed or deleted since the proposer has seen the metadata.
-    #[error("the queue has changed")]
+    #[error("the queue was changed concurrently; read it again and retry")]
     QueueChanged,
-    /// The cluster, or the owner's share of it, has no room for another queue.
-    #[error("no more queues can be created; delete one that is no longer used")]
+    /// The cluster or the owner has reached its limit on queues.
+    #[error("the limit on queues and their partitions would be exceeded; delete a queue with `tidegate queue delete`")]
     TooManyQueues,
     /// Another queue has the dead-letter topic.
-    #[error("another queue has this dead-letter topic")]
+    #[error("another queue already uses this dead-letter topic; choose a different topic")]
     DeadLetterTopicInUse,
-    /// The queues of a topic have no room for its new partitions.
+    /// The new partitions would put the queues that read the topic over their limit.
     #[error("the queues that read this topic would have too many partitions; delete some of them, and retry")]
     TooManyQueuePartitions,
     /// The dead-letter topic of a queue would be compacted.
-    #[error("a topic with the dead letters of a queue cannot be compacted, because that would lose some")]
+    #[error("a queue's dead-letter topic cannot be compacted, because compaction would delete dead letters")]
     CompactedDeadLetters,
-    /// The audit outbox has no room for the event.
-    #[error("the audit outbox is full")]
+    /// Too many audit events are waiting in the metadata to be written to the audit topic.
+    #[error("the audit outbox is full: too many events are waiting to be written to the audit topic")]
     AuditOutboxFull,
     /// A change of the accounts was refused.
     #[error(transparent)]

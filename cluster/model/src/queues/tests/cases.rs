@@ -1,4 +1,4 @@
-//! What the model leaves open: turns, limits, and refused calls.
+//! Tests what the reference model does not specify: round-robin order, limits and rejected calls.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn ack(queue: &mut Queue, grant: &[Delivery]) {
     grant.iter().for_each(|delivery| assert_eq!(queue.settle(delivery.receipt, AckType::Ack, None), Outcome::Ok));
 }
 
-/// The offsets that a worker gets which acknowledges each record before the next.
+/// The offsets delivered to a worker that acknowledges each record before it receives the next.
 fn work(queue: &mut Queue) -> Vec<u64> {
     let next = || Some(receive(queue, 1)).inspect(|grant| ack(queue, grant)).and_then(|grant| offsets(&grant).pop());
     std::iter::from_fn(next).collect()

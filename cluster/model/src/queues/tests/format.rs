@@ -1,4 +1,4 @@
-//! The bytes of events.
+//! Tests the stored encoding of events.
 
 use proptest::prelude::*;
 
@@ -52,7 +52,7 @@ fn one_of_each() -> Vec<Event> {
     events
 }
 
-/// These bytes are on disks. A line is never changed.
+/// These encodings exist on users' disks, so an existing line must never change.
 #[test]
 fn events_keep_their_bytes() {
     let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
@@ -98,7 +98,7 @@ fn stored_life() -> Vec<u8> {
 }
 
 proptest! {
-    /// Events that are changed, and still accepted, leave a queue that takes calls.
+    /// If corrupted events are still accepted, the resulting queue handles calls without panicking.
     #[test]
     fn changed_events_cause_no_panic(changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..3)) {
         let mut bytes = stored_life();

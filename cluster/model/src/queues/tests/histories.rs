@@ -340,7 +340,7 @@ impl World {
 
             let events = self.queue.take_events();
             let may_change = outcome == Outcome::Ok && (!is_repeated || matches!(ack_type, AckType::Extend { .. }));
-            assert!(may_change || events.is_empty(), "a stale or repeated verdict changes the queue");
+            assert!(may_change || events.is_empty(), "a stale or repeated acknowledgement changes the queue");
             self.stored.push(events.encode());
         }
     }
@@ -485,7 +485,7 @@ fn open_records(state: &State) -> BTreeSet<Address> {
     waiting.chain(delayed).chain(state.in_flight.keys().copied()).collect()
 }
 
-/// All fields but the order of turns. It does not use the checkpoint, which may lack a field.
+/// Describes all fields except the round-robin order. It does not rely on the checkpoint, which might omit a field.
 fn described(state: &State) -> String {
     let State { sources, fifos, timers, in_flight, leases, locks, next_lease, next_serial, totals, .. } = state;
     let backlogs = Vec::from_iter(fifos.backlogs().map(|(id, backlog)| (id, Vec::from_iter(backlog.iter()))));

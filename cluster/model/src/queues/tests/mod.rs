@@ -1,4 +1,5 @@
-//! `model` and `histories` play random calls against a plain map of all records. The other files have single cases.
+//! Tests of the queue state. `model` and `histories` check random calls against a simple map of all records, and the
+//! other files test individual cases.
 
 mod cases;
 mod format;
@@ -15,7 +16,7 @@ use uuid::Uuid;
 use super::*;
 
 const FIRST: SourceIndex = SourceIndex(0);
-/// In random histories.
+/// The dead-letter source in random histories.
 const DEAD_LETTERS: SourceIndex = SourceIndex(2);
 const LEASE_MS: u32 = 1_000;
 const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);

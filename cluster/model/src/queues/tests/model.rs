@@ -1,4 +1,4 @@
-//! A plain map of the open records. It says which answers of a queue are allowed.
+//! The reference model: a simple map of the unfinished records, which determines the results that a queue may return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ const READY: Phase = Phase::Idle { earliest: Timestamp::from_millis(0), latest: 
 #[derive(Debug, Clone)]
 pub(super) struct Open {
     record: ScannedRecord,
-    /// Its key, if that orders it.
+    /// The record's key, if the queue is ordered by key.
     key: Option<NonZeroU64>,
     was_delayed: bool,
     pub(super) phase: Phase,

@@ -1,4 +1,4 @@
-//! A million records.
+//! Tests queues with a million records.
 
 use super::*;
 

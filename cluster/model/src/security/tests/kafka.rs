@@ -1,5 +1,5 @@
-//! Our decisions beside those of the `StandardAuthorizer` of Kafka 4.4.0. `tests/oracle/KafkaAcls.java` has written the
-//! file.
+//! Compares our authorization decisions with those of Kafka 4.4.0's `StandardAuthorizer`. `tests/oracle/KafkaAcls.java`
+//! generated the file of expected results.
 
 use std::collections::BTreeMap;
 

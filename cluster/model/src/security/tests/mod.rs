@@ -1,4 +1,4 @@
-//! The rules of this module, compared with simple models and with tables.
+//! Tests ACLs, scopes, tokens and quotas against simple models and tables of expected results.
 
 mod kafka;
 
@@ -202,8 +202,8 @@ fn tokens_are_bounded() {
     );
 }
 
-/// The last token of a user has passed the limit, and comes first in the export. All parts are taken, each once and in
-/// their order.
+/// A user's last token exceeded the limit, and comes first in the export. All parts are still accepted, once each and
+/// in order.
 #[test]
 fn every_export_can_be_imported() {
     let apply = |accounts: &Accounts, change| accounts.apply(&change).map(|(accounts, _)| accounts);

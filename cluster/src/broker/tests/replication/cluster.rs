@@ -1,5 +1,5 @@
-//! Brokers on simulated disks with one topic, and the steps that scripts are made of. A step returns when its effect
-//! has occurred.
+//! A test cluster with one topic on simulated disks, and the actions from which test scenarios are built. Each action
+//! returns once it has taken effect.
 
 use tidegate_model::metadata::image::PartitionState;
 use tidegate_types::{Encoding, LeaderEpoch, ProducerSequence, RecordSetBuilder};
@@ -98,7 +98,7 @@ impl Cluster {
         let is_meant = |now: &VersionedImage| now.image.topic("t").unwrap().partitions[0].in_sync == in_sync;
         let version = until(&format!("{in_sync:?} are in sync"), metadata.wait_for(is_meant)).await.unwrap().version;
         until("the role has begun", self.brokers[node].partitions().wait_for_roles(version)).await;
-        // Other in-sync replicas take effect before the next job.
+        // A change of the in-sync replicas takes effect before the next job.
         self.partition(node, FIRST).with_log(|_| ()).await.unwrap();
     }
 
@@ -113,7 +113,7 @@ impl Cluster {
         until("the node calls", way.wait_for(|way| way.begun >= before + calls)).await.unwrap();
     }
 
-    /// Cuts the calls from the first node of each pair to the second, and no others.
+    /// Blocks requests from the first node of each pair to the second, and unblocks all other links.
     pub(super) fn cut(&self, cut: &[(usize, usize)]) {
         for (from, to) in (0..3).flat_map(|from| (0..3).map(move |to| (from, to))) {
             self.way(from, to).send_modify(|way| way.is_cut = cut.contains(&(from, to)));

@@ -1,4 +1,4 @@
-//! The host of state machines, with a counter as its machine.
+//! Tests the coordinator runtime, using a counter as its state machine.
 
 use tidegate_machines::coordinator::wire::{Reader, WireError};
 use tidegate_machines::coordinator::{Answer, CallBatch, InternalTopic, StateMachine};
@@ -95,7 +95,7 @@ async fn a_failed_append_replays_the_log() {
     let (cluster, counters, at) = start().await;
     let bytes = cluster.brokers[A].config().limits.partition_in_flight_bytes;
     let partition = cluster.partition(A, FIRST);
-    // The first append has given its room back before this job runs.
+    // The first append has released its permits by the time this job runs.
     partition.with_log(|_| ()).await.unwrap();
     let all = partition.reserve(bytes, cluster.brokers[A].request_memory()).unwrap();
     assert_eq!(counters[A].call(&at, Add(Some(10))).await.unwrap_err().code(), ErrorCode::Overloaded);
@@ -133,7 +133,7 @@ async fn answers_and_effects_wait_for_the_high_watermark() {
     cluster.stop().await;
 }
 
-/// The long poll ends with the machine. The next leader has its state.
+/// The long poll ends when the state machine is dropped. The next leader recovers the state.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_leadership_ends_the_task() {
     let (cluster, counters, at) = start().await;

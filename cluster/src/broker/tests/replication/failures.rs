@@ -1,4 +1,4 @@
-//! Scripts of failures that have lost or changed acknowledged records in other systems. The sources are Jepsen's
+//! Tests failure scenarios that have lost or changed acknowledged records in other systems. The sources are Jepsen's
 //! analyses of Kafka 0.8 and Redpanda 21.10.1, and Kafka's KIP-966.
 
 use super::super::*;
@@ -40,7 +40,7 @@ async fn a_new_leader_recognises_retries() {
     }
     cluster.crash(C).await;
     cluster.restart(C).await;
-    // B has the producer from what it has copied, and C from its disk.
+    // B learned the producer's state through replication, and C loaded it from disk.
     for leader in [B, C] {
         cluster.converged().await;
         cluster.elect(leader).await;
@@ -109,7 +109,7 @@ async fn a_follower_of_an_earlier_epoch_does_not_count() {
 /// KIP-966: the last in-sync replica loses its unsynced records, or its disk, and returns first. The follower that left
 /// last is elected.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_replica_standing_is_not_trusted_after_a_loss() {
+async fn the_last_running_replica_is_not_trusted_after_a_loss() {
     for (durability, is_wiped) in [("replicated", false), ("fsync", true)] {
         let mut cluster = Cluster::start(3, &[("durability", durability)]).await;
         assert_eq!(cluster.write(A, "m1").await, Ok(0));
@@ -131,7 +131,7 @@ async fn the_last_replica_standing_is_not_trusted_after_a_loss() {
         );
         let faults =
             Vec::from_iter(cluster.brokers[A].health().faults.into_iter().map(|fault| (fault.kind, fault.detail)));
-        assert_eq!(faults, [(crate::FaultKind::NoLeader, "it waits for node 2".to_owned())]);
+        assert_eq!(faults, [(crate::FaultKind::NoLeader, "the leader election waits for node 2".to_owned())]);
         assert_eq!(cluster.converged().await, ["m1", "m2"]);
         assert_eq!(cluster.state().leader, Some(id(B)));
         cluster.stop().await;

@@ -1,4 +1,4 @@
-//! Requests to nodes that do not lead, or stop leading.
+//! Tests requests sent to nodes that are not the leader, or that lose the leadership.
 
 use tidegate_model::log_state::Seen;
 
@@ -53,7 +53,8 @@ async fn an_append_waits_for_a_leader_until_its_timeout() {
     cluster.stop().await;
 }
 
-/// The leader holds a sequence until the earlier ones arrive. They pass it in the queue of the forwarding node.
+/// The leader buffers an out-of-order append until the earlier sequences arrive, so these must be able to overtake it
+/// on the forwarding node.
 #[tokio::test(flavor = "multi_thread")]
 async fn sequences_that_were_overtaken_are_forwarded_at_once() {
     let cluster = Cluster::start(2, &[]).await;
@@ -130,7 +131,7 @@ async fn a_planned_change_waits_for_a_slow_follower() {
     cluster.stop().await;
 }
 
-/// The end of a move is a planned change too, also if it removes the follower that the leader waits for.
+/// The end of a move is a planned change too, even if it removes the follower that the leader waits for.
 #[tokio::test(flavor = "multi_thread")]
 async fn written_appends_outlast_the_removal_of_their_leader() {
     for target in [vec![id(B), id(C)], vec![id(B)]] {
@@ -258,7 +259,7 @@ async fn a_planned_change_does_not_wait_for_a_fenced_follower() {
     cluster.stop().await;
 }
 
-/// A node that stops has ended its hand-over before it closes its logs, also if that takes the longest time.
+/// A node that stops has ended its hand-over before it closes its logs, even if that takes the longest time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_waits_for_the_hand_over() {
     let cluster = Cluster::start(3, &[]).await;
@@ -275,7 +276,7 @@ async fn a_stop_waits_for_the_hand_over() {
     cluster.stop().await;
 }
 
-/// A leader that does not know of its successor does not place the successor's readers in its own log.
+/// A leader that does not know it was replaced must not resolve positions from the new leader's epoch in its own log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_leader_refuses_a_later_epoch() {
     let cluster = Cluster::start(3, &[]).await;

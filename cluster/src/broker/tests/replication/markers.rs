@@ -1,4 +1,4 @@
-//! Transactions and conditions in a partition with several replicas.
+//! Tests transactions and conditional appends in a partition with several replicas.
 
 use std::pin::pin;
 
@@ -11,7 +11,7 @@ use super::*;
 use crate::ProduceOptions;
 use crate::partition::PartitionOffsets;
 
-/// A marker that only the leader has makes nothing readable, and its copy is not answered either.
+/// A marker that only the leader has makes nothing readable, and a retry of the marker is not acknowledged either.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_marker_counts_when_it_is_acknowledged() {
     let cluster = Cluster::start(2, &[]).await;
@@ -78,7 +78,7 @@ async fn an_open_transaction_outlasts_its_leader() {
     cluster.stop().await;
 }
 
-/// A does not know that B leads. If its answer counted, the transaction would stay open on B.
+/// A does not know that B leads. If A's response counted, the transaction would stay open on B.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_does_not_end_at_a_replaced_leader() {
     let cluster = Cluster::start(3, &[]).await;
@@ -117,7 +117,7 @@ async fn a_redirected_append_keeps_its_condition() {
     cluster.stop().await;
 }
 
-/// B has written the request. Its repetition reaches A, whose log is too short for the condition.
+/// B has written the request. Its retry reaches A, whose log is too short for the condition.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_leader_refuses_no_written_condition() {
     let cluster = Cluster::start(3, &[]).await;

@@ -1,4 +1,5 @@
-//! Several brokers with shared metadata and a transport in memory. Leadership moves between them while clients write.
+//! Tests replication between brokers with shared metadata and an in-memory transport. Leadership moves between the
+//! brokers while clients write.
 
 pub(super) mod cluster;
 mod coordinator;

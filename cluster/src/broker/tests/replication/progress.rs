@@ -1,4 +1,4 @@
-//! Replication and changes of roles go on while the node has a backlog or bulk work.
+//! Tests that replication and role changes keep making progress while the node has a backlog or bulk work.
 
 use super::super::*;
 use super::cluster::{Cluster, FIRST, send_to, until};
@@ -106,7 +106,7 @@ async fn a_trim_does_not_wait_for_the_files_of_another_topic() {
     cluster.stop().await;
 }
 
-/// Stands for the node's own check after `seconds`. Returns whether that finds a fault of this kind.
+/// Simulates the node's stall check `seconds` from now. Returns whether it finds a fault of this kind.
 fn finds(broker: &Broker, progress: &mut Progress, seconds: u64, kind: FaultKind) -> bool {
     broker.partitions().find_stalls(progress, tokio::time::Instant::now() + Duration::from_secs(seconds));
     broker.health().faults.iter().any(|fault| fault.kind == kind)
@@ -319,7 +319,7 @@ async fn a_follower_waits_only_for_the_log_of_its_own_partition() {
     cluster.stop().await;
 }
 
-/// If they counted only for the node, one user's reads could take the memory of all others.
+/// If the batches counted only against the node's limit, one user's reads could use up the memory of all other users.
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_count_for_their_reader_on_any_node() {
     let cluster = Cluster::start(2, &[]).await;

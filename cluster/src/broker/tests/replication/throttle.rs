@@ -1,4 +1,4 @@
-//! Moves with a throttle.
+//! Tests throttled partition reassignments.
 
 use futures_util::future::select_all;
 
@@ -10,7 +10,7 @@ use crate::partition::PartitionOffsets;
 /// The partitions with records. The next one is empty.
 const FILLED: u32 = 3;
 /// The time that the leader takes for its first batches.
-const SLOW_ANSWER: Duration = Duration::from_millis(300);
+const SLOW_RESPONSE: Duration = Duration::from_millis(300);
 
 impl Cluster {
     async fn reassign_all(&self, replicas: &[usize], throttle: Option<u64>) {
@@ -30,7 +30,7 @@ fn has_batch(offsets: &PartitionOffsets) -> bool {
 }
 
 /// At one byte a second, a node gets one batch, however slow the leader is. The logs do not begin at offset 0, so the
-/// first answers have no batches. An empty partition waits for nothing, and nothing waits for it.
+/// first responses have no batches. An empty partition waits for nothing, and nothing waits for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_throttle_holds_from_the_first_batch() {
     let cluster = Cluster::start_with(3, FILLED + 1, &[], None).await;
@@ -51,7 +51,7 @@ async fn a_throttle_holds_from_the_first_batch() {
     way.send_modify(|way| way.holds_files = true);
     cluster.reassign_all(&[A, B, C], Some(1)).await;
     until("the leader sends a batch", way.subscribe().wait_for(|way| way.files > 0)).await.unwrap();
-    tokio::time::sleep(SLOW_ANSWER).await;
+    tokio::time::sleep(SLOW_RESPONSE).await;
     way.send_modify(|way| way.holds_files = false);
 
     let mut filled = Vec::from_iter((0..FILLED).map(|index| cluster.partition(C, PartitionIndex::new(index)).watch()));
@@ -63,7 +63,7 @@ async fn a_throttle_holds_from_the_first_batch() {
     let is_in_sync = |now: &VersionedImage| now.image.topic("t").unwrap().partition(empty).unwrap().in_sync.len() == 3;
     until("the empty partition has moved", metadata.wait_for(is_in_sync)).await.unwrap();
 
-    // One more answer of the same leader shows that the delayed ones have arrived.
+    // One more response of the same leader shows that the delayed ones have arrived.
     send_to(&cluster.brokers[A], &cluster.partition(A, empty), "m1", None, Acks::All)
         .unwrap()
         .wait(LONG)

@@ -1,5 +1,5 @@
-//! Scripts in which logs diverge or lose records, unless followers truncate by leader epochs. They follow the scenarios
-//! of Kafka's KIP-101 and KIP-279, and the report KAFKA-20961.
+//! Tests scenarios in which logs diverge or lose records unless followers truncate by leader epoch. They follow Kafka's
+//! KIP-101 and KIP-279, and the report KAFKA-20961.
 
 use tidegate_model::metadata::command::RequestedElection;
 
@@ -143,7 +143,7 @@ async fn compacted_and_trimmed_logs_are_copied() {
     cluster.stop().await;
 }
 
-/// A trim is answered when the followers have deleted the records too, so no later leader brings them back.
+/// A trim returns when the followers have deleted the records too, so no later leader brings them back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trim_waits_for_the_followers() {
     let cluster = Cluster::start(2, &[]).await;

@@ -1,4 +1,4 @@
-//! The network between several brokers. A test decides which calls arrive.
+//! A simulated network between brokers. The test controls which requests arrive.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -8,7 +8,7 @@ use super::super::*;
 use crate::peer::body::BodyPart;
 use crate::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 
-/// The nodes, by their places.
+/// The indexes of the nodes.
 pub(super) const A: usize = 0;
 pub(super) const B: usize = 1;
 pub(super) const C: usize = 2;
@@ -50,14 +50,14 @@ pub(super) struct Way {
     pub(super) forwarded: u64,
     /// Responses with stored batches that were made.
     pub(super) batches: u64,
-    /// Those of them with ranges of files.
+    /// The number of responses in `batches` that contain file ranges.
     pub(super) files: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) brokers: Mutex<BTreeMap<NodeId, Broker>>,
-    /// By the caller and the called node.
+    /// Indexed by the sending node and then the receiving node.
     pub(super) ways: [[watch::Sender<Way>; 3]; 3],
     pub(super) random: Random,
     /// Whether messages are late, and some of them are lost.

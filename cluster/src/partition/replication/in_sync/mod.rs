@@ -1,10 +1,11 @@
-//! The followers of a leader: how much each has copied, and which should be in sync.
+//! Tracks each follower's progress on the leader, and decides which followers belong in the in-sync replicas.
 //!
-//! The leader proposes a change, and the controller makes it. Until the metadata shows a new partition epoch, the high
-//! watermark waits for both the leaving and the joining followers: the controller may elect either.
+//! The leader proposes a change, and the controller applies it. Until the metadata shows a new partition epoch, the
+//! high watermark waits for both leaving and joining followers, because the controller could elect either.
 //!
-//! After an election, and after the controller has taken a replica out, the leader confirms the others before it
-//! acknowledges anything. So the metadata knows which replicas were in sync when the partition last took writes.
+//! After an election, and after the controller has removed a replica, the leader confirms the remaining in-sync
+//! replicas before it acknowledges anything. The metadata therefore records which replicas were in sync when the
+//! partition last accepted writes.
 
 use std::collections::BTreeMap;
 
@@ -20,23 +21,24 @@ use tokio::time::Instant;
 use crate::partition::role::{Assignment, FollowerReport, OnlineNode};
 use crate::peer::replication::LogEnds;
 
-/// The most changes in one command.
+/// The maximum number of in-sync replica changes in one metadata command.
 const CHANGES_MAX: usize = 2_000;
 
-/// What a review depends on. Neither is used for a partition without followers.
+/// The inputs for deciding which followers leave or join the in-sync replicas. Unused if there are no followers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InSyncContext<'a> {
     pub(crate) now: fn() -> Instant,
     pub(crate) metadata: &'a watch::Receiver<VersionedImage>,
 }
 
-/// A change of the in-sync replicas.
+/// A change of the in-sync replicas that the leader asks the controller to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Proposal {
     partition_epoch: u32,
     leaving: Vec<NodeId>,
     joining: Vec<OnlineNode>,
-    /// With a confirmation: the end of the leader's log at its election, which all replicas that stay have reached.
+    /// The leader's log end offset at its election. It is set if the proposal confirms to the controller that all
+    /// remaining in-sync replicas have reached this offset.
     pub(crate) confirmed: Option<Offset>,
 }
 
@@ -44,44 +46,44 @@ pub(crate) struct Proposal {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnOffsets {
     pub(crate) high_watermark: Offset,
-    /// The end of the log when the epoch began.
+    /// The log end offset at the start of the current leader epoch.
     pub(crate) role_start: Offset,
     pub(crate) log_end: Offset,
     /// Whether appends wait to be written.
     pub(crate) has_appends: bool,
 }
 
-/// What a leader knows about all its followers.
+/// A leader's summary of its followers' replication progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FollowerOffsets {
-    /// The smallest end of their logs.
+    /// The smallest log end among the followers.
     pub(crate) slowest_end: Offset,
-    /// The followers that may be elected have deleted the records before this offset.
+    /// The offset before which every follower that could be elected leader has deleted its records.
     pub(crate) log_start: u64,
-    /// The version of the replicas that the leader knows.
+    /// The version of the partition's replica set and in-sync replicas that the leader last saw in the metadata.
     pub(crate) partition_epoch: u32,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 struct FollowerState {
     is_in_sync: bool,
-    /// Whether a proposal adds it.
+    /// Whether a pending proposal adds this follower to the in-sync replicas.
     is_joining: bool,
-    /// As [`Assignment::added_by`]. A report that does not name it may be of an earlier replica on the same node, whose
-    /// log has been deleted.
+    /// The id of the running reassignment that added this follower ([`Assignment::added_by`]). A report without this id
+    /// may come from an earlier replica on the same node, whose log has since been deleted.
     added_by: Option<u64>,
     reported: Option<LastReport>,
-    /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark
-    /// that cannot move.
+    /// Whether the follower has made no progress since its removal was proposed. Without this flag, it could appear
+    /// caught up just because the high watermark cannot advance.
     is_stuck: bool,
-    /// Whether its disk has no space for records.
+    /// Whether the follower's disk is full.
     is_full: bool,
-    /// It has deleted the records before this offset.
+    /// The follower has deleted the records before this offset.
     log_start: u64,
     behind: Option<CatchUpTarget>,
 }
 
-/// A start and an end of the leader's log that a follower has not both reached.
+/// A past start and end offset of the leader's log. The follower must reach both to count as caught up.
 #[derive(Debug, Clone, Copy)]
 struct CatchUpTarget {
     log_start: u64,
@@ -89,11 +91,12 @@ struct CatchUpTarget {
     since: Instant,
 }
 
-/// A follower's latest report.
+/// The progress that a follower reported with its latest fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct LastReport {
     ends: LogEnds,
-    /// The metadata entry that had put its node online at that time.
+    /// The index of the metadata entry that last put the follower's node online, as of this report. If the node has
+    /// been fenced since, the report cannot make the follower join the in-sync replicas.
     online_since: u64,
     added_by: Option<u64>,
 }
@@ -111,21 +114,21 @@ fn counted(ends: LogEnds, durability: Durability) -> Offset {
     }
 }
 
-/// The followers of one leader in one epoch.
+/// Tracks the followers' progress during one leader epoch, to decide which of them are in sync.
 #[derive(Debug, Default)]
 pub(crate) struct InSync {
     followers: BTreeMap<NodeId, FollowerState>,
     in_sync_min: usize,
     partition_epoch: u32,
     is_unconfirmed: bool,
-    /// Whether a proposal was made in this partition epoch.
+    /// Whether the leader has already proposed a change of the in-sync replicas in this partition epoch.
     has_proposed: bool,
     /// The start of the leader's log.
     pub(crate) log_start: u64,
 }
 
 impl InSync {
-    /// Takes the replicas from the metadata.
+    /// Updates the replica set from the metadata.
     pub(crate) fn assign(&mut self, assignment: &Assignment) {
         self.has_proposed &= assignment.partition_epoch == self.partition_epoch;
         let follower = |node: &NodeId| {
@@ -146,7 +149,7 @@ impl InSync {
         self.is_unconfirmed = assignment.is_unconfirmed;
     }
 
-    /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
+    /// Records the log ends that a follower has reported. Reports from nodes that are not replicas are ignored.
     pub(crate) fn report(
         &mut self,
         OnlineNode { node, online_since }: OnlineNode,
@@ -161,7 +164,7 @@ impl InSync {
         }
     }
 
-    /// A follower that has reported nothing yet is taken to end at `role_start`.
+    /// Summarizes the followers' offsets. A follower that has not reported yet is assumed to end at `role_start`.
     pub(crate) fn offsets(&self, durability: Durability, role_start: Offset) -> Option<FollowerOffsets> {
         let end = |follower: &FollowerState| {
             follower.reported.map_or(role_start, |reported| counted(reported.ends, durability))
@@ -174,12 +177,12 @@ impl InSync {
         })
     }
 
-    /// The followers that the high watermark waits for.
+    /// The followers that the high watermark waits for: those that are in sync or are being added to the ISR.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.electable().map(|(node, _)| *node)
     }
 
-    /// The followers that the controller may elect.
+    /// The followers that the controller may elect: those that are in sync or are being added to the ISR.
     fn electable(&self) -> impl Iterator<Item = (&NodeId, &FollowerState)> {
         self.followers.iter().filter(|(_, follower)| follower.is_in_sync || follower.is_joining)
     }
@@ -188,29 +191,31 @@ impl InSync {
         !self.followers.is_empty()
     }
 
-    /// The number of in-sync replicas and their minimum, if there are too few.
+    /// The actual and the required number of in-sync replicas, if there are too few.
     pub(crate) fn shortage(&self) -> Option<(usize, usize)> {
         let in_sync = 1 + self.followers.values().filter(|follower| follower.is_in_sync).count();
         (in_sync < self.in_sync_min).then_some((in_sync, self.in_sync_min))
     }
 
-    /// Whether the high watermark stands still until the metadata changes.
+    /// Whether the high watermark cannot advance, because too few replicas are in sync or the leader has yet to confirm
+    /// its in-sync replicas to the controller.
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_unconfirmed || self.shortage().is_some()
     }
 
-    /// The offset below which the leader and all followers that may be elected have the records; `None` if it must not
-    /// be used.
+    /// The offset below which the leader and all in-sync or joining followers have every record. `None` if too few
+    /// replicas are in sync, or the leader has yet to confirm them to the controller.
     pub(crate) fn replicated(&self, own: LogEnds, durability: Durability) -> Option<Offset> {
         let ends = self.electable().map(|(_, follower)| follower.end(durability));
         (!self.is_blocked()).then(|| ends.fold(counted(own, durability), Offset::min))
     }
 
-    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the
-    /// leader's log. With a full disk it leaves at once, if enough others stay. A follower joins if its node is online
-    /// and it has all acknowledged records.
+    /// Decides which followers leave or join the in-sync replicas. A follower leaves if it has not reached the start
+    /// and end offsets that the leader's log had `replica.lag.time.max.ms` ago. A follower with a full disk leaves
+    /// immediately if `min.insync.replicas` is met without it. A follower joins if its node is online, it has all
+    /// acknowledged records, its disk is not full, and it has made progress since any removal for lagging.
     ///
-    /// Also returns when to ask again, unless something happens before.
+    /// Also returns when the next review is due.
     pub(crate) fn review(
         &mut self,
         review: InSyncContext<'_>,
@@ -275,7 +280,7 @@ impl InSync {
     }
 }
 
-/// The proposals of a node's partitions that wait for the controller: at most one for each partition.
+/// The changes of in-sync replicas that this node has yet to send to the controller, at most one per partition.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
     waiting: Mutex<BTreeMap<PartitionId, InSyncChange>>,
@@ -283,7 +288,8 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    /// `epoch_start` is the tip of the log at [`Proposal::confirmed`].
+    /// Queues a change of the in-sync replicas for the controller. `epoch_start` is the log end (epoch and offset) at
+    /// [`Proposal::confirmed`].
     pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, epoch_start: Option<LogEnd>) {
         let Proposal { partition_epoch, leaving, joining, .. } = proposal;
         let joining = joining.into_iter().map(|online| (online.node, online.online_since)).collect();
@@ -292,7 +298,7 @@ impl Proposals {
         self.added.notify_one();
     }
 
-    /// Waits for proposals, and takes as many as one command can have.
+    /// Waits for queued changes of in-sync replicas, and takes as many as fit into one metadata command.
     pub(crate) async fn take(&self) -> Vec<InSyncChange> {
         loop {
             let changes: Vec<_> = {

@@ -1,3 +1,5 @@
+//! Tests when followers leave and join the in-sync replicas.
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Damage to the journal, and to logs that have records in it.
+//! Tests of damage to the journal, and to logs that have records in it.
 
 use super::*;
 use crate::io::{read_small, write_atomically};
@@ -14,14 +14,15 @@ fn damage_found(disk: &Faulty) -> bool {
     !inspect::verify_all(disk, Path::new(ROOT), &mut |_| false).unwrap().root.findings.is_empty()
 }
 
-/// The records of each log after a start; `None` for a log that is refused.
+/// The records of each log after a restart; `None` for a log that is rejected.
 fn outcome(disk: &Faulty) -> Result<Vec<Option<u64>>, Error> {
     let store = open_store(&disk.after_crash(Crash::KeepAll))?;
     Ok((0..3).map(|n| open_log(&store, n).ok().as_ref().map(records_of)).collect())
 }
 
-/// With a changed bit in a frame before the last, a start refuses the node or the one log, and `log verify` finds it.
-/// In the last frame it passes for an incomplete write. No log has a wrong record, and after a repair all are opened.
+/// A flipped bit in any frame but the last stops the node or the affected log from starting, and `log verify` reports
+/// it. In the last frame it is treated as an incomplete write. No log returns a wrong record, and all logs open after a
+/// repair.
 #[test]
 fn a_changed_bit_in_the_journal_is_refused() {
     let whole = after_power_cut();
@@ -46,7 +47,7 @@ fn a_changed_bit_in_the_journal_is_refused() {
     }
 }
 
-/// A damaged group costs nothing if its segment has it.
+/// A damaged group in the journal is harmless if the segment already contains its batches.
 #[test]
 fn a_damaged_group_is_not_needed_after_a_kill() {
     let mut node = Node::start(&Faulty::new());
@@ -56,7 +57,7 @@ fn a_damaged_group_is_not_needed_after_a_kill() {
     assert_eq!(records_after(&disk, Crash::Kill), [2; 3]);
 }
 
-/// Files that are swapped, cut or lost are refused with the advice to repair.
+/// Files that are swapped, truncated or lost are rejected with the advice to repair.
 #[test]
 fn a_journal_that_is_not_whole_is_refused() {
     let mut node = Node::start(&Faulty::new());
@@ -95,8 +96,8 @@ fn foreign_frames_are_ignored() {
     assert_eq!(records_after(&node.disk, Crash::LoseAll), [0, 3, 3]);
 }
 
-/// A log that cannot take its records at the start keeps them in the journal, while the others go on for longer than
-/// the journal lasts. It gets them when it is opened later, with or without a restart.
+/// If a log cannot be replayed at startup, the journal keeps its records, even when other logs write more than the
+/// journal holds. The records are replayed when the log is opened later, with or without a restart.
 #[test]
 fn the_only_copy_is_not_overwritten() {
     for restarts in [false, true] {
@@ -122,7 +123,8 @@ fn the_only_copy_is_not_overwritten() {
     }
 }
 
-/// A log whose directory is gone is refused as long as the metadata has it. Without it, the journal opens again.
+/// A log whose directory is missing fails to open while the metadata lists it. Once it is no longer listed, the journal
+/// reopens.
 #[test]
 fn a_lost_directory_is_refused() {
     let disk = after_power_cut();
@@ -136,8 +138,8 @@ fn a_lost_directory_is_refused() {
     assert!(store.journal().status().is_accepting);
 }
 
-/// Zeros in synced records before the replayed ones are damage, not an incomplete write: the log is refused, also by
-/// the next start.
+/// Zeros in synced records before the replayed ones are damage, not an incomplete write: the log is rejected, also by
+/// the next startup.
 #[test]
 fn damage_before_replayed_records_is_refused() {
     let mut node = Node::start(&Faulty::new());

@@ -1,4 +1,4 @@
-//! Logs with a journal, on a disk that is full, fails or loses power.
+//! Tests of logs that use the journal, on a disk that fills up, fails or loses power.
 
 use std::sync::mpsc;
 
@@ -120,7 +120,7 @@ fn large_groups_and_gaps_stay_out() {
     assert_eq!(node.append_all(), 3);
 }
 
-/// Without maintenance the journal gets full, and takes groups again after it.
+/// Without maintenance the journal gets full, and accepts groups again after it.
 #[test]
 fn a_full_journal_refuses_groups() {
     let mut node = Node::start(&Faulty::new());
@@ -152,8 +152,8 @@ fn a_crash_at_every_step_of_a_replay_loses_nothing() {
     }
 }
 
-/// A start may be killed after it has emptied the journal and before that is durable. A truncation after the next start
-/// still holds.
+/// A process may be killed during startup after emptying the journal, but before that change is durable. A truncation
+/// after the next startup must still not be undone.
 #[test]
 fn an_emptied_journal_stays_empty() {
     let before = after_power_cut();
@@ -249,7 +249,7 @@ fn a_failed_sync_of_a_segment_loses_no_acknowledged_record() {
     assert!(dropped > 0);
 }
 
-/// Records that a full disk has refused are not in the journal, so no crash brings them back. Those that fit need no
+/// Records that a full disk has rejected are not in the journal, so no crash brings them back. Those that fit need no
 /// more space.
 #[test]
 fn refused_records_do_not_come_back() {
@@ -267,7 +267,7 @@ fn refused_records_do_not_come_back() {
     }
 }
 
-/// A start on a full disk serves its logs, and keeps the journal until it can be emptied.
+/// A node that starts on a full disk serves its logs, and keeps the journal until it can be emptied.
 #[test]
 fn a_full_disk_does_not_stop_a_start() {
     let mut node = Node::start(&Faulty::new());
@@ -282,7 +282,7 @@ fn a_full_disk_does_not_stop_a_start() {
     assert!(store.journal().status().is_accepting);
 }
 
-/// After a clean stop the segments are whole without the journal, and 0 bytes remove its files.
+/// After a clean shutdown the segments are complete without the journal, and a journal size of 0 removes its files.
 #[test]
 fn a_clean_stop_needs_no_journal() {
     let disk = Faulty::new();

@@ -1,4 +1,4 @@
-//! A log loses its first records before the node has saved a checkpoint.
+//! Tests that recovery detects the loss of a log's first records, even before the node has saved a checkpoint.
 
 use super::*;
 use crate::inspect;
@@ -67,7 +67,8 @@ fn a_repair_saves_the_first_records() {
     assert!(kept > 0);
 }
 
-/// The records are read after the start, and a repeated request for them is acknowledged.
+/// Recovery must record that the first records exist, because they can then be read and a retry of them is
+/// acknowledged.
 #[test]
 fn a_start_saves_the_first_records() {
     let disk = Faulty::new();
@@ -80,7 +81,7 @@ fn a_start_saves_the_first_records() {
     assert!(notices_an_emptied_segment(&disk));
 }
 
-/// The disk was full when the node noted its new logs. A copy begins at the log start of its leader.
+/// The disk was full when the node checkpointed its new logs. A follower starts at its leader's log start offset.
 #[test]
 fn a_log_is_noted_before_its_first_record() {
     for start in [0, 7].map(|start| Offset::new(start).unwrap()) {

@@ -1,4 +1,4 @@
-//! Restarts: which parts of a log are read, and how damage in each kind of file is handled.
+//! Tests of restarts: which parts of a log recovery reads, and how it handles damage in each kind of file.
 
 use super::*;
 use crate::segment::manifest;
@@ -25,7 +25,7 @@ fn stopped(more: bool) -> Faulty {
     disk.after_crash(Crash::LoseAll)
 }
 
-/// After a close, a start reads no data. After a kill, it reads only the later records. It finds all records.
+/// After a close, recovery reads no data. After a kill, it reads only the later records. It finds all records.
 #[test]
 fn a_start_reads_only_what_is_new() {
     for (more, scanned) in [(false, 0), (true, batch(Offset::ZERO, 2, 50).len() as u64)] {
@@ -40,7 +40,7 @@ fn a_start_reads_only_what_is_new() {
     }
 }
 
-/// Any segment whose file is shorter than its synced length is refused.
+/// Any segment whose file is shorter than its synced length is rejected.
 #[test]
 fn a_shorter_file_is_refused() {
     let whole = stopped(false);
@@ -57,7 +57,7 @@ fn a_shorter_file_is_refused() {
     }
 }
 
-/// Lost indexes and a lost or damaged `segment-checkpoint` are built again at one start, and nothing else is lost.
+/// Lost indexes and a lost or damaged `segment-checkpoint` are rebuilt in one recovery, and nothing else is lost.
 #[test]
 fn lost_indexes_are_built_again() {
     let whole = stopped(true);
@@ -131,7 +131,7 @@ fn epochs_are_saved() {
     assert_eq!(text(&disk).unwrap(), "0\n2\n3 9\n5 10\n");
 }
 
-/// A start reads the epochs from the batches if the file is gone, or lacks the first records.
+/// Recovery reads the epochs from the batches if the file is gone, or lacks the first records.
 #[test]
 fn lost_epochs_are_read_from_the_batches() {
     for left in [None, Some("0\n1\n3 8\n")] {
@@ -153,7 +153,7 @@ fn lost_epochs_are_read_from_the_batches() {
     }
 }
 
-/// A follower whose records are all trimmed has no epochs. That is no loss of their file.
+/// A follower whose records are all trimmed has no epochs, which must not be mistaken for a lost epoch checkpoint.
 #[test]
 fn a_log_without_records_needs_no_epochs() {
     let disk = Faulty::new();
@@ -167,7 +167,7 @@ fn a_log_without_records_needs_no_epochs() {
     assert_eq!((report.scanned_bytes, log.last_epoch()), (0, None));
 }
 
-/// If a full disk stops a roll after the new file was created, no record is lost, also if the log grows past the file's
+/// If a full disk stops a roll after the new file was created, no record is lost, even if the log grows past the file's
 /// offset and is trimmed there.
 #[test]
 fn an_interrupted_roll_harms_nothing() {
@@ -222,7 +222,7 @@ fn lost_segments_are_reported() {
     }
 }
 
-/// Records that a full disk refused do not come back after the segment was rolled.
+/// Records that a full disk rejected do not come back after the segment was rolled.
 #[test]
 fn refused_records_do_not_come_back() {
     for (seed, config) in (0..100).flat_map(|seed| [(seed, config()), (seed, synced())]) {

@@ -1,4 +1,5 @@
-//! Random histories of a leader and a follower with transactions, on disks that fail, against a list of all offsets.
+//! Randomized tests of a leader and a follower with transactions on failing disks, checked against a model of every
+//! offset.
 
 use super::*;
 use crate::io::SplitMix;
@@ -31,7 +32,7 @@ struct World {
     /// The offsets at which its batches end.
     batch_ends: Vec<Offset>,
     high_watermark: Offset,
-    /// No replica has saved a higher one.
+    /// No replica has saved a higher high watermark than this.
     saved_high_watermark: Offset,
     /// No replica has trimmed or compacted records from here on.
     intact_from: Offset,
@@ -77,7 +78,7 @@ impl World {
         assert!(result.is_ok() || cut_at.is_some() || fail_at.is_some(), "{result:?}");
 
         let replica = if is_leader { &mut self.leader } else { &mut self.follower };
-        // Only a start finishes a failed compaction.
+        // Only a restart finishes a failed compaction.
         if disk.is_off() || result.is_err() && choice < 3 || self.random.one_in(12) {
             let crash = [Crash::Kill, Crash::LoseAll, Crash::Random(self.random.next())];
             *replica = Replica::open(disk.after_crash(self.random.pick(&crash)), &self.config).unwrap();
@@ -214,7 +215,7 @@ impl World {
     }
 }
 
-/// Each replica returns all committed records and no other, whatever was cut, compacted or lost in a crash.
+/// Each replica returns all committed records and no other, whatever was truncated, compacted or lost in a crash.
 /// `HISTORIES=n` plays more of them.
 #[test]
 fn readers_get_exactly_the_committed_records() {

@@ -1,4 +1,4 @@
-//! Logs with transactions.
+//! Tests of logs that contain transactions.
 
 use tidegate_types::{Outcome, ProducerEpoch, RecordBatch};
 
@@ -24,7 +24,7 @@ fn contents(disk: &Faulty, base: u64, suffix: &str) -> Vec<u8> {
     read_small(disk, &path(base, suffix)).unwrap().unwrap()
 }
 
-/// Only markers below the high watermark count, also after a restart.
+/// Only markers below the high watermark count, even after a restart.
 #[test]
 fn stable_ends_follow_the_high_watermark() {
     for (script, high_watermark, last_stable, records_end) in [
@@ -68,7 +68,7 @@ fn files_keep_their_formats() {
     assert!(contents(&disk, 4, "snapshot").ends_with(&2_i64.to_be_bytes()));
     assert_eq!(contents(&disk, 4, "idempotency")[..2], [0, 2]);
 
-    // Producer 7 has only its marker, also after a start.
+    // Producer 7 has only its marker, even after a restart.
     let mut started = Replica::open(disk, &config()).unwrap();
     started.write("p");
     let snapshot = contents(&started.stop(), 5, "snapshot");
@@ -81,7 +81,7 @@ fn files_keep_their_formats() {
     assert!(plain.length(&path(0, "txnindex")).is_err());
 }
 
-/// A check reports an index that is missing, short or wrong, and a start writes it again.
+/// A check reports an index that is missing, short or wrong, and recovery writes it again.
 #[test]
 fn a_lost_index_shows_no_aborted_record() {
     let stopped = Replica::with(SCRIPT).stop();
@@ -107,7 +107,7 @@ fn a_lost_index_shows_no_aborted_record() {
     }
 }
 
-/// A start needs a damaged marker only if the index is lost too. It refuses the log then, and a repair names the
+/// Recovery needs a damaged marker only if the index is lost too. It rejects the log then, and a repair names the
 /// transaction.
 #[test]
 fn an_unknown_outcome_is_refused() {
@@ -171,7 +171,7 @@ fn a_marker_fences_its_epoch() {
     }
 }
 
-/// Compaction leaves nothing of ended transactions but their committed records, also after a power cut at any step.
+/// Compaction leaves nothing of ended transactions but their committed records, even after a power cut at any step.
 #[test]
 fn compaction_survives_a_cut_at_each_step() {
     let stopped = Replica::with(SCRIPT).stop();
@@ -234,7 +234,7 @@ fn a_start_finds_the_last_record() {
     }
 }
 
-/// A start with an old state file does not keep a transaction open whose marker compaction has removed since.
+/// Recovery with an old state file does not keep a transaction open whose marker compaction has removed since.
 #[test]
 fn an_outdated_state_is_not_used() {
     let mut replica = Replica::open(Replica::with("p 1").stop(), &config()).unwrap();
@@ -248,7 +248,7 @@ fn an_outdated_state_is_not_used() {
     assert_eq!(Replica::open(disk, &config()).unwrap().log.reader().open_transactions(), []);
 }
 
-/// A follower goes back once for a gap, however its transactions overlap, and also if the gap has had no marker.
+/// A follower truncates once for each offset gap, however its transactions overlap, and even if the gap hid no marker.
 #[test]
 fn a_follower_goes_back_once() {
     let script = "p 1 2 1- 3 2+";
@@ -268,7 +268,8 @@ fn a_follower_goes_back_once() {
     }
 }
 
-/// Searches in many aborts find long and short ones. A reader's list keeps what the writer removes.
+/// A search among many aborted transactions finds both long and short ones. A reader's copy of the list keeps entries
+/// that the writer removes.
 #[test]
 fn aborts_are_found_in_all_blocks() {
     let abort = |marker: u64| AbortedTransaction {
@@ -287,7 +288,8 @@ fn aborts_are_found_in_all_blocks() {
     assert!(list.ended_in(at(0)..at(3_073)).copied().eq((1_501..3_073).map(abort)));
 }
 
-/// A start reads markers at any place in a large segment, and a read passes more aborts than one result has ranges.
+/// Recovery finds markers anywhere in a large segment, and a read can skip more aborted batches than the range limit of
+/// one result.
 #[test]
 fn a_large_segment_is_read_in_parts() {
     let large = TopicConfig { segment_bytes: 1 << 20, ..config() };

@@ -1,4 +1,4 @@
-//! A log with transactions on its own disk, and what tests do with it.
+//! A test fixture: a log with transactions on its own simulated disk.
 
 use super::*;
 
@@ -145,7 +145,7 @@ impl Replica {
         result.map(|_| ())
     }
 
-    /// Fetches once, as a follower does. Returns whether the log has gone back for a gap.
+    /// Fetches once, as a follower does. Returns whether the log was truncated because of an offset gap.
     pub(super) fn fetch(&mut self, leader: &Self, upper: Offset, max_bytes: usize) -> Result<bool, Error> {
         let found = leader.log.reader().locate(self.log.log_end(), upper, max_bytes, ReadMode::Blocking).unwrap();
         let Located::Ranges { ranges, .. } = found else {

@@ -1,4 +1,4 @@
-//! The state of a log after a crash during a trim or retention.
+//! Tests of the state of a log after a crash during a trim or retention.
 
 use tidegate_types::test_volume;
 
@@ -8,12 +8,12 @@ use super::*;
 #[derive(Debug, Clone, Copy)]
 enum Act {
     Write(Step),
-    /// Trims the log to `thousandths` of its end. The files are removed at once, or by the next start.
+    /// Trims the log to `thousandths` of its end. The files are removed at once, or by the next startup.
     Trim {
         thousandths: u64,
         remove: bool,
     },
-    /// Applies retention. The time is the log's end, so the age of a record is the number of records behind it.
+    /// Applies retention. The log end offset serves as the time, so a record's age is the number of records after it.
     Expire {
         ms: Option<i64>,
         bytes: Option<u64>,
@@ -169,7 +169,7 @@ fn a_crash_at_every_step_of_a_trim_leaves_the_old_start_or_the_new_one() {
 }
 
 /// Retention by size, by age, of all records (then the log rolls first) and of unsynced records, with trims in between.
-/// Some files are left to the next start.
+/// Some files are left to the next startup.
 fn scripted_retention() -> Vec<Act> {
     let append = |batches, records, padding| Act::Write(Step::Append { batches, records, padding });
     let sync = Act::Write(Step::Sync);

@@ -1,4 +1,4 @@
-//! Trims: deleted records stay deleted, and all others remain, also after a crash.
+//! Tests of trimming: deleted records stay deleted and all others remain, even after a crash.
 
 use std::collections::BTreeSet;
 
@@ -163,7 +163,7 @@ proptest! {
     }
 }
 
-/// Files that a trim has left are no damage for `tidegate log`.
+/// `tidegate log` does not report files left over from a trim as damage.
 #[test]
 fn leftovers_are_no_damage() {
     let disk = Faulty::new();
@@ -187,8 +187,8 @@ fn leftovers_are_no_damage() {
     assert_eq!(bases_on_disk(io.as_ref()).first(), Some(&first_kept.get()), "the start has removed them");
 }
 
-/// A trim on a full disk is refused and changes nothing. The log goes on, and the trim succeeds when there is space
-/// again.
+/// A trim on a full disk is rejected and changes nothing. The log remains usable, and the trim succeeds when there is
+/// space again.
 #[test]
 fn a_full_disk_refuses_a_trim() {
     let mut refused = 0;
@@ -230,7 +230,7 @@ fn a_log_start_that_cannot_be_saved_poisons_the_log() {
     assert_kept(&log);
 }
 
-/// A log that ends before its start has lost records and is refused. A damaged file of log starts is refused, too.
+/// A log that ends before its start has lost records and is rejected. A damaged file of log starts is rejected, too.
 #[test]
 fn a_log_that_ends_before_its_start_is_refused() {
     let disk = Faulty::new();
@@ -296,7 +296,7 @@ fn reads_beside_trims_are_right() {
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| {
             while !done.load(Ordering::Acquire) {
-                // So far back that trims overtake the reader.
+                // Read at the very start of the log, so that trims overtake the reader.
                 let start = reader.log_start();
                 match reader.read(start, Offset::MAX, 500, ReadMode::Blocking).unwrap() {
                     ReadResult::Batches { bytes, .. } => {

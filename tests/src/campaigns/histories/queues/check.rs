@@ -1,7 +1,7 @@
-//! What the workers were told, held against the final logs.
+//! Finds anomalies by comparing the responses that queue workers received with the final logs.
 //!
-//! A request takes effect between its first attempt and its final answer. A rule is broken only if no moments within
-//! those times would keep it.
+//! A request takes effect at some point between its first attempt and its final response. A rule counts as violated
+//! only if no choice of points within those intervals satisfies it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -79,7 +79,7 @@ impl Delivery {
 pub(super) struct Settlement {
     pub(super) queue: &'static str,
     pub(super) receipt: String,
-    /// A verdict, or `commit` for an acknowledgement in a transaction.
+    /// An acknowledgement type, or `commit` for an acknowledgement in a transaction.
     pub(super) kind: &'static str,
     pub(super) outcome: String,
     pub(super) during: Range<Time>,
@@ -110,7 +110,7 @@ pub(super) struct History {
     pub(super) wrong_answers: Vec<String>,
 }
 
-/// A delivery with the verdicts on its receipt.
+/// A delivery with the acknowledgements sent for its receipt.
 struct Lease<'h> {
     delivery: &'h Delivery,
     acks: Vec<&'h Settlement>,
@@ -133,7 +133,7 @@ impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.deliveries.iter().try_for_each(|delivery| writeln!(f, "{delivery:?}"))?;
         self.settlements.iter().try_for_each(|settlement| writeln!(f, "{settlement:?}"))?;
-        self.wrong_answers.iter().try_for_each(|answer| writeln!(f, "{answer}"))
+        self.wrong_answers.iter().try_for_each(|response| writeln!(f, "{response}"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The writers and the workers. Each repeats a request through other nodes until it has a final answer.
+//! The writers and the queue workers. Each retries a request through other nodes until it gets a final response.
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
@@ -71,7 +71,7 @@ pub(super) struct Client {
     random: Random,
 }
 
-/// The final answer to a request.
+/// The final response to a request.
 pub(super) struct Answered {
     /// From the first attempt on.
     during: Range<Time>,
@@ -88,7 +88,7 @@ impl Client {
         self.random.below(cases) == 0
     }
 
-    /// Sends a POST to any node. That of the fault is drawn less often, so that not all clients wait for it.
+    /// Sends a POST to any node. The faulty node is chosen less often, so that not all clients wait for it.
     fn post(&mut self, target: &str, body: &Value, key: Option<&str>, may_be_proxied: bool) -> std::io::Result<Answer> {
         let victim = usize::from(self.shared.victim.load(Ordering::Relaxed));
         let [first, second] = [(); 2].map(|()| self.random.within(0..self.shared.proxies.len()));
@@ -109,13 +109,13 @@ impl Client {
         let key = Some(Uuid::new_v4().to_string()).filter(|_| !target.ends_with("/settle"));
         let sent = Time::now();
         while !self.shared.has_ended.load(Ordering::Relaxed) {
-            if let Ok(answer) = self.post(target, body, key.as_deref(), may_be_proxied) {
-                let body = answer.json();
-                let is_success = answer.status < 300;
-                if !is_success && answer.status < 503 && !EXPECTED.contains(&answer.code().as_str()) {
+            if let Ok(response) = self.post(target, body, key.as_deref(), may_be_proxied) {
+                let body = response.json();
+                let is_success = response.status < 300;
+                if !is_success && response.status < 503 && !EXPECTED.contains(&response.code().as_str()) {
                     self.shared.history.lock().wrong_answers.push(format!("{sent:?} {target}: {body}"));
                 }
-                if is_success || (answer.status < 500 && body["retryable"] != true) {
+                if is_success || (response.status < 500 && body["retryable"] != true) {
                     return Some(Answered { during: sent..Time::now(), is_success, body });
                 }
             }

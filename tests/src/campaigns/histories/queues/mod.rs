@@ -1,9 +1,9 @@
-//! Writers and the workers of three queues on a cluster that suffers one fault after the other.
+//! Runs writers and the workers of three queues against a cluster while injecting one fault after another.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `clients` | the writers and the workers, half of whose requests cross a bad network |
-//! | `check` | what they were told, and its anomalies |
+//! | `check` | the anomalies in the responses that they received |
 //!
 //! Two more queues serve the campaign. `ballast` fills the log of the first queue's coordinator, so that it writes
 //! checkpoints. `probe` shows after each fault that a waiting worker is woken, and gets the highest priority.
@@ -44,7 +44,7 @@ struct Campaign {
     workers: Vec<JoinHandle<()>>,
 }
 
-/// Returns the figures of the run.
+/// Returns the statistics of the run.
 ///
 /// # Errors
 /// The cluster or a client does not recover, or the history has anomalies. The error names the folder with the history.

@@ -1,4 +1,4 @@
-//! The calls of a transaction, as requests or frames. Each one notes in the history what its answer promises.
+//! Sends transaction requests over HTTP or WebSocket, and records in the history what each response guarantees.
 
 use std::ops::Range;
 use std::thread::sleep;
@@ -24,9 +24,9 @@ pub(super) struct Open {
 pub(super) enum Sending {
     /// Once. Each refusal is final.
     Once,
-    /// With an `Idempotency-Key`, until the answer is final.
+    /// With an `Idempotency-Key`, until the response is final.
     WithKey,
-    /// Until the answer is final. Only a group's offsets guard it, so an earlier attempt can cause a refusal.
+    /// Until the response is final. Only a group's offsets guard it, so an earlier attempt can cause a refusal.
     Repeatedly,
 }
 
@@ -82,10 +82,10 @@ impl Client {
         self.note(number, |it| indexes.zip(offsets).for_each(|(index, offset)| it.writes[index].offset = Some(offset)));
     }
 
-    fn note_commit(&self, number: usize, answer: &Value) {
+    fn note_commit(&self, number: usize, response: &Value) {
         let writes = self.note(number, |it| {
             it.is_acknowledged = true;
-            it.visible = it.visible.or((answer["visible"] == true).then(Time::now));
+            it.visible = it.visible.or((response["visible"] == true).then(Time::now));
             it.writes.clone()
         });
         self.shared.commits.lock().extend(writes.iter().map(|write| (write.log, Instant::now())));
@@ -96,7 +96,7 @@ impl Client {
     }
 
     /// Sends the frame if the client has a socket, and else the request. A proxied request is repeated through other
-    /// nodes until its answer is final.
+    /// nodes until its response is final.
     fn call(&mut self, number: usize, route: Route, request: &Request, frame: &Value) -> Reply {
         loop {
             let sent = Time::now();
@@ -125,12 +125,12 @@ impl Client {
         socket.send(&frame).ok()?;
 
         loop {
-            let mut answer = socket.frame().ok()?;
-            let is_ours = answer["id"] == frame["id"];
-            let reply = if answer["op"] == "error" {
-                self.shared.problem(&frame.to_string(), answer["problem"].take())
+            let mut response = socket.frame().ok()?;
+            let is_ours = response["id"] == frame["id"];
+            let reply = if response["op"] == "error" {
+                self.shared.problem(&frame.to_string(), response["problem"].take())
             } else {
-                Reply::Done(answer)
+                Reply::Done(response)
             };
             if is_ours {
                 return Some(reply);
@@ -189,8 +189,8 @@ impl Client {
         let request = request("POST", "/v1/transactions", &body);
         body["op"] = "begin".into();
 
-        let answer = self.call(number, Route::Proxied, &request, &body).done()?;
-        Some(Open { number, id: answer["transaction_id"].as_str()?.to_owned(), steps: 0 })
+        let response = self.call(number, Route::Proxied, &request, &body).done()?;
+        Some(Open { number, id: response["transaction_id"].as_str()?.to_owned(), steps: 0 })
     }
 
     /// Sends these writes as the next step, with the fields of `body`.
@@ -219,7 +219,7 @@ impl Client {
             "sequence-gap" => self.abort(open),
             _ => {}
         }
-        reply.done().inspect(|answer| self.note_commit(open.number, answer)).is_some()
+        reply.done().inspect(|response| self.note_commit(open.number, response)).is_some()
     }
 
     pub(super) fn abort(&mut self, open: &Open) {

@@ -56,9 +56,9 @@ struct Facts<'a> {
     records: Option<&'a [Record]>,
     /// The last stable offset that readers were told.
     stable: Rising<Time, u64>,
-    /// The offset after the last record whose commit was answered as visible.
+    /// The offset after the last record whose commit was reported as visible.
     visible: Rising<Time, u64>,
-    /// The offset after the last input whose copy was answered as visible.
+    /// The offset after the last input whose copy was reported as visible.
     copied: Rising<Time, u64>,
     /// When the last commit of the records below an offset was sent.
     sent: Rising<u64, Time>,
@@ -106,7 +106,7 @@ pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
         check.claim(read, facts);
     }
 
-    history.wrong_answers.iter().for_each(|answer| check.report("wrong-answer", None, answer.clone()));
+    history.wrong_answers.iter().for_each(|response| check.report("wrong-answer", None, response.clone()));
     check.found
 }
 
@@ -396,7 +396,7 @@ mod tests {
         Read { question, answered: at(second + 1), log, claim, records: records.to_vec() }
     }
 
-    /// The kinds of the anomalies after a change of the sound history.
+    /// The kinds of the anomalies after a change of the valid history.
     fn kinds<T>(change: impl FnOnce(&mut History) -> T) -> String {
         let mut history = valid_history();
         change(&mut history);

@@ -1,4 +1,4 @@
-//! What all clients of the campaign share, and how one of them calls a node.
+//! The state that all clients of the campaign share, and the code that sends their requests to a node.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -94,8 +94,8 @@ impl Clients {
         history.reads.push(Read { question, answered: Time::now(), log, claim, records });
     }
 
-    pub(super) fn wrong_answer(&self, context: &str, answer: &Value) {
-        self.history.lock().wrong_answers.push(format!("{:?} {context}: {answer}", Time::now()));
+    pub(super) fn wrong_answer(&self, context: &str, response: &Value) {
+        self.history.lock().wrong_answers.push(format!("{:?} {context}: {response}", Time::now()));
     }
 
     /// Counts a problem, and notes it if no client may get it.
@@ -113,13 +113,13 @@ impl Clients {
     }
 }
 
-/// The answer to one request or frame.
+/// The response to one request or frame.
 #[derive(Debug)]
 pub(super) enum Reply {
     Done(Value),
     /// This request commits nothing. A copy of it still may.
     Refused(Value),
-    /// A problem that leaves the outcome open, or `null` without an answer.
+    /// A problem that leaves the outcome open, or `null` without a response.
     Unknown(Value),
 }
 
@@ -137,7 +137,7 @@ impl Reply {
         self.body()["code"].as_str().unwrap_or_default()
     }
 
-    /// Whether a repeated request could get another answer.
+    /// Whether a repeated request could get another response.
     pub(super) fn is_transient(&self) -> bool {
         matches!(self, Self::Unknown(_)) || self.body()["retryable"] == true || self.code() == "topic-not-found"
     }
@@ -148,7 +148,7 @@ impl Reply {
 pub(super) enum Route {
     /// It arrives at most once.
     Direct,
-    /// It may be lost, late or doubled, and its answer may be lost.
+    /// It may be lost, late or doubled, and its response may be lost.
     Proxied,
 }
 
@@ -231,16 +231,16 @@ impl Client {
             read_answer(&mut std::io::BufReader::new(stream), false)
         };
 
-        let answer = exchange().map_err(|_| Reply::Unknown(Value::Null))?;
-        if answer.status < 300 {
-            return Ok(answer);
+        let response = exchange().map_err(|_| Reply::Unknown(Value::Null))?;
+        if response.status < 300 {
+            return Ok(response);
         }
         let context = format!("node {}, {}", self.node, String::from_utf8_lossy(&bytes).replace("\r\n", " "));
-        Err(self.shared.problem(&context, answer.json()))
+        Err(self.shared.problem(&context, response.json()))
     }
 
     pub(super) fn send(&self, route: Route, request: Request) -> Reply {
-        self.exchange(route, request).map_or_else(|reply| reply, |answer| Reply::Done(answer.json()))
+        self.exchange(route, request).map_or_else(|reply| reply, |response| Reply::Done(response.json()))
     }
 
     pub(super) fn get(&self, target: &str) -> Option<Value> {

@@ -1,4 +1,4 @@
-//! What the clients have sent, and what they were told.
+//! The history of a run: the requests that clients sent and the responses that they received.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -97,12 +97,12 @@ pub(super) struct Transaction {
     pub(super) commit_sent: Option<Time>,
     /// When a later holder of its name was answered.
     pub(super) fenced: Option<Time>,
-    /// When the first answer has said `"visible":true`.
+    /// When the first response has said `"visible":true`.
     pub(super) visible: Option<Time>,
     pub(super) is_acknowledged: bool,
-    /// Whether an answer, or its deadline, has ruled out its commit.
+    /// Whether a response, or its deadline, has ruled out its commit.
     pub(super) is_refused: bool,
-    /// Its requests and their answers.
+    /// Its requests and their responses.
     pub(super) trace: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ impl Transaction {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Write {
     pub(super) log: Log,
-    /// The offset that an answer has named.
+    /// The offset that a response has named.
     pub(super) offset: Option<u64>,
     pub(super) expected_offset: Option<u64>,
     /// The value of the input for which a worker has written it.
@@ -172,7 +172,7 @@ pub(super) fn items(json: &Value) -> impl Iterator<Item = &Value> {
     json.as_array().into_iter().flatten()
 }
 
-/// What an answer says about a partition.
+/// What a response says about a partition.
 #[derive(Debug, Clone)]
 pub(super) enum Claim {
     /// These offsets have exactly the read's records.
@@ -221,9 +221,9 @@ impl fmt::Display for Read {
 pub(super) struct History {
     /// A transaction's number is its index.
     pub(super) transactions: Vec<Transaction>,
-    /// In the order of their answers.
+    /// In the order of their responses.
     pub(super) reads: Vec<Read>,
-    /// Answers that no client may get.
+    /// Responses that no client may get.
     pub(super) wrong_answers: Vec<String>,
     /// The records of the complete logs after the run. They decide unknown outcomes.
     pub(super) logs: BTreeMap<Log, Vec<Record>>,
@@ -234,7 +234,7 @@ impl History {
         self.transactions.get(writer_of(value))?.writes.get(value % WRITES_MAX)
     }
 
-    /// A transaction with its records, requests and answers, in several lines.
+    /// A transaction with its records, requests and responses, in several lines.
     pub(super) fn describe(&self, number: usize) -> String {
         let Some(transaction) = self.transactions.get(number) else { return "no client has sent it".to_owned() };
         let write = |(index, write): (usize, &Write)| format!("{} to {}", value_of(number, index), write.log);

@@ -1,12 +1,12 @@
-//! Transactions and every kind of reader on a cluster that suffers one fault after the other.
+//! Runs transactions and every kind of reader against a cluster while injecting one fault after another.
 //!
-//! Each record has a unique value, which names its transaction. Each answer to a reader makes a claim, such as "these
-//! offsets have exactly these records". After the run, all outcomes and claims are held against the final logs.
+//! Each record has a unique value that identifies its transaction. Each response to a reader makes a claim, such as
+//! "these offsets hold exactly these records". After the run, all outcomes and claims are compared with the final logs.
 //!
 //! | module | subject |
 //! |---|---|
-//! | `history`, `check`, `report` | what was sent and answered; its anomalies; the tables |
-//! | `clients`, `calls` | calling a node, directly or over a bad network; the calls of a transaction |
+//! | `history`, `check`, `report` | the requests and responses; their anomalies; the tables |
+//! | `clients`, `calls` | sending requests, directly or over a faulty network; transaction requests |
 //! | `writers`, `readers` | the workloads; the readers |
 //! | `kafka` | the workloads and readers of Kafka's clients |
 

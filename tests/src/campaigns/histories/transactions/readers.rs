@@ -1,4 +1,4 @@
-//! Every kind of reader. Each one notes its records, and what its answer claims about them.
+//! The campaign's readers. Each one saves the records that it received and what the response claimed about them.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -101,7 +101,7 @@ pub(super) fn fetch_all(client: &Client, reader: &'static str, log: Log) -> Opti
     }
 }
 
-/// Reads the last records. An answer with fewer records claims that the log has no more.
+/// Reads the last records. A response with fewer records claims that the log has no more.
 pub(super) fn tail(client: &Client, log: Log, count: usize) -> Option<Vec<Record>> {
     let question = client.question("tail");
     let page = client.get(&format!("{}/records?tail={count}", log.path()))?;
@@ -225,8 +225,8 @@ fn export(client: &mut Client, log: Log, from: u64) -> Option<()> {
 fn by_time(client: &mut Client, log: Log, _: u64) -> Option<()> {
     let question = client.question("timestamp");
     let timestamp = Time::now().millis() - client.random.below(3_000);
-    let answer = client.get(&format!("{}/offsets?timestamp={timestamp}", log.path()))?;
-    let offset = answer["timestamp"].as_u64().and(answer["offset"].as_u64());
+    let response = client.get(&format!("{}/offsets?timestamp={timestamp}", log.path()))?;
+    let offset = response["timestamp"].as_u64().and(response["offset"].as_u64());
     client.shared.saw(question, log, Claim::FirstAt { timestamp, offset }, Vec::new());
     Some(())
 }

@@ -1,4 +1,4 @@
-//! The tables of a run, and the clients that have done no work.
+//! Builds a run's report tables, and lists the clients that made no progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -38,7 +38,7 @@ fn plan_some(client: &mut Client, workload: &'static str) -> usize {
     client.plan(workload, writes)
 }
 
-/// Reads one of the transaction's partitions at once, if its commit was answered as visible.
+/// Reads one of the transaction's partitions at once, if its commit was reported as visible.
 fn read_commit(client: &mut Client, number: usize) -> Option<()> {
     let writes = client.note(number, |it| it.visible.map(|_| it.writes.clone()))?;
     let write = client.one_of(&writes);

@@ -19,10 +19,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use utoipa_swagger_ui::Config;
 
-/// Allows only the page's own files. Its scripts set styles and use `data:` images.
+/// The `Content-Security-Policy` of the API documentation page. It allows only the page's own files, plus the inline
+/// styles and `data:` images that its scripts need.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; connect-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
-/// The page around Swagger UI: name, content type and content of each file.
+/// The files of the page that embeds Swagger UI, each as (name, content type, content).
 const OWN_FILES: [(&str, &str, &str); 4] = [
     ("index.html", "text/html; charset=utf-8", include_str!("index.html")),
     ("page.js", "text/javascript; charset=utf-8", include_str!("page.js")),
@@ -30,7 +31,7 @@ const OWN_FILES: [(&str, &str, &str); 4] = [
     ("logo.svg", "image/svg+xml", include_str!("logo.svg")),
 ];
 
-/// The committed documents. A test compares them with the handlers.
+/// The OpenAPI document as checked into the repository. A test verifies that it matches the handlers.
 const OPEN_API: &str = include_str!("../../../../../../openapi/openapi.json");
 const ASYNC_API: &str = include_str!("../../../../../../openapi/asyncapi.json");
 
@@ -38,8 +39,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_open_api))
 }
 
-/// The routes that are not in the document. All links of the pages are relative, because a proxy may have put a prefix
-/// before the paths.
+/// Returns the routes of the documentation pages, which the OpenAPI document does not list. The pages use only relative
+/// links, because a proxy may add a path prefix.
 pub(crate) fn pages() -> Router<ApiState> {
     Router::new()
         .route("/asyncapi.json", get(async || ([(CONTENT_TYPE, "application/json")], ASYNC_API)))
@@ -52,8 +53,8 @@ pub(crate) fn pages() -> Router<ApiState> {
         .route("/docs/{*file}", get(async |Path(file): Path<String>| page(&file)))
 }
 
-/// The document at `/docs/openapi.json`. Its server is relative to that path, so that the page finds the API behind any
-/// proxy.
+/// The document at `/docs/openapi.json`. Its server URL is relative to that path, so that the page finds the API behind
+/// any proxy.
 static PAGE_DOCUMENT: LazyLock<String> = LazyLock::new(|| OPEN_API.replacen('{', r#"{"servers": [{"url": ".."}],"#, 1));
 
 static OPEN_API_ETAG: LazyLock<HeaderValue> = LazyLock::new(|| {
@@ -91,7 +92,8 @@ fn page(file: &str) -> Result<Response, ApiError> {
     }
     let found = utoipa_swagger_ui::serve(file, Arc::new(Config::from("openapi.json").validator_url("none")))
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
-    let found = found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "there is no such page"))?;
+    let found =
+        found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "there is no such page in the API docs"))?;
     let headers = [
         (
             CONTENT_TYPE,

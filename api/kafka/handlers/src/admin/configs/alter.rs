@@ -1,4 +1,4 @@
-//! AlterConfigs and IncrementalAlterConfigs. The configs of one resource are changed together, or not at all.
+//! Handles `AlterConfigs` and `IncrementalAlterConfigs`. The configs of one resource are changed atomically.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -23,7 +23,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// Configs to set, or with `None` to reset.
+/// The new value of each config. `None` resets the config.
 type Change = BTreeMap<String, Option<String>>;
 
 #[derive(Debug, Clone, Copy)]
@@ -132,7 +132,7 @@ async fn apply(gateway: Gateway, target: &Target, config: Change) -> Result<(), 
     }
 }
 
-/// What `configs` change in the `entries` of a resource. Resetting a config that is not set changes nothing.
+/// Computes the changes that `configs` make to a resource's `entries`. Resetting an unset config changes nothing.
 fn change_of(target: &Target, entries: &[Entry], configs: &[AlterableConfig], mode: Mode) -> Result<Change, Status> {
     let mut seen = HashSet::new();
     if !configs.iter().all(|config| seen.insert(&config.name)) {
@@ -150,7 +150,8 @@ fn change_of(target: &Target, entries: &[Entry], configs: &[AlterableConfig], mo
     };
 
     let mut change = Change::new();
-    // The cluster's configs include those of the first configuration file. Kafka keeps the configs of its file too.
+    // Never reset cluster configs that the request omits: they include values from the initial configuration file, and
+    // Kafka also keeps the values from its file.
     if mode.replaces && source != Source::Cluster {
         change.extend(entries.iter().filter(|entry| entry.is_listed).map(|entry| (entry.name.to_owned(), None)));
     }
@@ -173,7 +174,7 @@ fn change_of(target: &Target, entries: &[Entry], configs: &[AlterableConfig], mo
     Ok(if change.iter().all(is_same) { Change::new() } else { change })
 }
 
-/// The value after an operation; `None` if the config is reset.
+/// Returns a config's value after a set, delete, append or subtract operation; `None` if the config is reset.
 fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<String>, Status> {
     let name = &config.name;
     match (config.config_operation, config.value.as_deref()) {
@@ -181,13 +182,16 @@ fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<S
         (SET, Some(value)) => Ok(Some(value.to_owned())),
         (operation @ (APPEND | SUBTRACT), Some(given)) => {
             let list = entry.filter(|entry| matches!(entry.kind, ConfigType::ListOf(_) | ConfigType::Networks));
-            let old = &list.ok_or_else(|| refuse(format!("{name} is not a list")))?.current().value;
+            let old = &list
+                .ok_or_else(|| refuse(format!("cannot append or subtract: {name} is not a list")))?
+                .current()
+                .value;
             let has = |list, word: &str| words(list).any(|other| other == word);
             let kept = words(old).filter(|word| operation == APPEND || !has(given, word));
             let added = words(given).filter(|word| operation == APPEND && !has(old, word));
             Ok(Some(kept.chain(added).flat_map(|word| [",", word]).skip(1).collect()))
         }
-        (_, None) => Err(Status::invalid(format!("{name} has no value"))),
-        (other, _) => Err(Status::invalid(format!("there is no operation {other}"))),
+        (_, None) => Err(Status::invalid(format!("cannot change the config: {name} has no value"))),
+        (other, _) => Err(Status::invalid(format!("there is no operation {other} for changing a config"))),
     }
 }

@@ -1,4 +1,4 @@
-//! DescribeConfigs and ListConfigResources.
+//! Handles `DescribeConfigs` and `ListConfigResources`.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -23,7 +23,7 @@ use super::target::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, Target}
 use crate::admin::items::{CONFIG_BYTES, Status, check_count};
 
 pub(crate) async fn describe_configs(context: &Context, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    // Any name is a group. The other resources are limited by the metadata.
+    // Only groups need a limit, because any name is a valid group. Other resources must exist in the metadata.
     let counted = check_count(request.resources.iter().filter(|it| it.resource_type == GROUP).count(), "groups");
 
     let mut seen = HashSet::new();
@@ -83,7 +83,7 @@ fn describe(
     Ok(target.entries(&gateway.metadata().image).iter().filter(is_wanted).map(config).collect())
 }
 
-/// Kafka's numbers for boolean, string, int, long, double and list.
+/// Converts a config's type to the type code in a `DescribeConfigs` response.
 fn type_code(kind: ConfigType) -> i8 {
     match kind {
         ConfigType::Boolean => 1,
@@ -121,7 +121,7 @@ fn list(gateway: &Gateway, types: BTreeSet<i8>) -> Result<Vec<ConfigResource>, S
             BROKER => image.brokers().map(|node| text(node.node_id)).collect(),
             GROUP => image.group_configs.keys().map(text).collect(),
             BROKER_LOGGER | CLIENT_METRICS => Vec::new(),
-            _ => return Err(Status::new(ResponseError::UnsupportedVersion, "the type of resource is unknown")),
+            _ => return Err(Status::new(ResponseError::UnsupportedVersion, "the resource type is unknown")),
         };
         let resource = |name| ConfigResource::default().with_resource_type(resource_type).with_resource_name(name);
         resources.extend(names.into_iter().map(resource));

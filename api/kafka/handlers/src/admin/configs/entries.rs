@@ -1,4 +1,4 @@
-//! The configs of a resource, each with the sources of its value.
+//! Lists a resource's configs, each with the sources of its value.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use tidegate_types::{GroupId, NodeId, group_config};
 
 use super::translate::{ONLY_IN_KAFKA, is_unknown_to_kafka};
 
-/// Where a value is set, with Kafka's numbers.
+/// Where a config's value comes from. The discriminants are Kafka's `ConfigSource` codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
     Topic = 1,
     Cluster = 3,
-    /// No request changes the value.
+    /// A static value that no request can change.
     Fixed = 4,
     Default = 5,
     Group = 8,
 }
 
-/// The value of a config in one source, under the name that the config has there.
+/// A config's name and value at one level, such as the topic or the cluster. Kafka calls this a synonym.
 #[derive(Debug)]
 pub(crate) struct Setting {
     pub(crate) name: &'static str,
@@ -33,9 +33,9 @@ pub(crate) struct Entry {
     pub(crate) name: &'static str,
     pub(crate) kind: ConfigType,
     pub(crate) description: &'static str,
-    /// Whether a client gets it without asking for its name.
+    /// Whether the config is returned even if the client does not request it by name.
     pub(crate) is_listed: bool,
-    /// The first one applies.
+    /// The values that override the default, highest priority first.
     pub(crate) overrides: Vec<Setting>,
     pub(crate) default: Setting,
 }
@@ -46,7 +46,7 @@ impl Entry {
         Self { name, kind, description, is_listed: true, overrides: Vec::new(), default }
     }
 
-    /// A config without a definition. Its type follows from its value.
+    /// Builds the entry of a read-only config, inferring its type from its value.
     fn constant(name: &'static str, value: String, source: Source) -> Self {
         let kind = match value.as_str() {
             "" => ConfigType::ListOf(&[]),
@@ -58,14 +58,14 @@ impl Entry {
         entry
     }
 
-    /// Adds the value that `values` has under `name`, with a lower priority than the earlier ones.
+    /// Adds `values[name]`, if present, as a value of this config from `source`. Values added earlier take precedence.
     fn or_from(mut self, source: Source, values: Option<&BTreeMap<String, String>>, name: &'static str) -> Self {
         let value = values.and_then(|values| values.get(name)).cloned();
         self.overrides.extend(value.map(|value| Setting { name, value, source }));
         self
     }
 
-    /// The value that applies.
+    /// The config's effective value: its highest-priority override, or else its default.
     pub(crate) fn current(&self) -> &Setting {
         self.overrides.first().unwrap_or(&self.default)
     }
@@ -84,14 +84,15 @@ pub(crate) fn of_topic(
         let entry = Entry::new(cluster_name, definition.kind, definition.description, default)
             .or_from(Source::Topic, Some(overrides), name)
             .or_from(Source::Cluster, image.config.as_ref(), cluster_name);
-        // A mirror copies the listed configs, and Kafka refuses a topic with an unknown one.
+        // Mirroring tools copy the listed configs, and Kafka rejects a topic with an unknown config.
         Entry { name, is_listed: !is_unknown_to_kafka(name), ..entry }
     };
     let others = ONLY_IN_KAFKA.map(|(name, default)| Entry::constant(name, default.to_owned(), Source::Default));
     topic_config::DEFINITIONS.iter().map(entry).chain(others).collect()
 }
 
-/// As in Kafka, only the configs that are set are listed.
+/// Builds the entries of all cluster-wide configs. As in Kafka, only configs that were set explicitly are marked to be
+/// listed; a client must request the others by name.
 pub(super) fn of_cluster(image: &MetadataImage) -> Vec<Entry> {
     let entry = |definition: &ClusterConfigDefinition| {
         let default = definition.default_with(image.default_replication_factor());
@@ -102,7 +103,7 @@ pub(super) fn of_cluster(image: &MetadataImage) -> Vec<Entry> {
     cluster_config::DEFINITIONS.iter().map(entry).collect()
 }
 
-/// All configs of the cluster, and the facts that connectors and consoles look for.
+/// All cluster configs, plus the read-only broker configs that connectors and admin consoles look for.
 pub(super) fn of_node(image: &MetadataImage, node: NodeId) -> Vec<Entry> {
     let facts = [
         ("broker.id", node.to_string()),

@@ -1,4 +1,4 @@
-//! The configs of topics, brokers and groups. The configs of all brokers are those of the cluster.
+//! Handles Kafka's requests for topic, broker and group configs. All brokers share the cluster's configs.
 
 pub(super) mod alter;
 pub(super) mod describe;

@@ -1,4 +1,4 @@
-//! The resources that have configs.
+//! Resolves and authorizes the topic, broker or group that a config request refers to.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ pub(super) const GROUP: i8 = 32;
 #[derive(Debug)]
 pub(super) enum Target {
     Topic(Arc<Topic>),
-    /// The broker with the empty name.
+    /// The cluster-wide default, which Kafka addresses as the broker with an empty name.
     Cluster,
     Node(NodeId),
-    /// The group need not exist.
+    /// A group's configs, which can be addressed even if the group does not exist.
     Group(GroupId),
 }
 
@@ -39,7 +39,8 @@ impl Target {
         Self::find(gateway, resource_type, name)
     }
 
-    /// Finds a resource whose configs the caller may change, in current metadata. A change depends on the old values.
+    /// Finds a resource whose configs the caller may change. Uses up-to-date metadata, because a change depends on the
+    /// old values.
     pub(super) async fn to_alter(gateway: &Gateway, resource_type: i8, name: &str) -> Result<Self, Status> {
         let resource = if resource_type == TOPIC { Resource::topic(name) } else { Resource::CLUSTER };
         gateway.authorize(Operation::AlterConfigs, resource)?;

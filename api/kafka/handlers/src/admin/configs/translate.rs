@@ -1,4 +1,4 @@
-//! Where Kafka's configs differ from the node's: the names that only one of both has, and the spelling of values.
+//! Translates between Kafka's configs and Tidegate's: names that only one of them has, and the spelling of values.
 
 use kafka_protocol::ResponseError;
 use tidegate_cluster::Error;
@@ -7,10 +7,10 @@ use tidegate_types::{cluster_config, group_config};
 
 use crate::admin::items::Status;
 
-/// The metadata stores a value as it is written.
+/// Maximum size of a config value, because the metadata stores values verbatim.
 const VALUE_BYTES_MAX: usize = 256;
 
-/// The topic configs of Kafka 4.4 that the node lacks, with their defaults.
+/// The topic configs of Kafka 4.4 that Tidegate does not implement, with their Kafka defaults.
 pub(super) const ONLY_IN_KAFKA: [(&str, &str); 16] = [
     ("compression.gzip.level", "-1"),
     ("compression.lz4.level", "9"),
@@ -30,7 +30,7 @@ pub(super) const ONLY_IN_KAFKA: [(&str, &str); 16] = [
     ("segment.jitter.ms", "0"),
 ];
 
-/// Broker configs that tune parts which the node does not have. Any value is accepted, and none is stored.
+/// Kafka broker configs that tune components which Tidegate does not have. Any value is accepted and ignored.
 const WITHOUT_EFFECT: [&str; 10] = [
     "background.threads",
     "leader.replication.throttled.rate",
@@ -44,12 +44,13 @@ const WITHOUT_EFFECT: [&str; 10] = [
     "sasl.kerberos.ticket.renew.window.factor",
 ];
 
-/// Whether Kafka lacks this topic config of the node.
+/// Whether this topic config exists in Tidegate but not in Kafka.
 pub(super) fn is_unknown_to_kafka(name: &str) -> bool {
     matches!(name, "durability" | "queue.hold.ms" | "value.encoding") || name.starts_with("idempotency.")
 }
 
-/// The value to store for a topic config; `None` if there is nothing to store.
+/// Validates a topic config from a Kafka client, and returns the value to store. Returns `None` for a Kafka-only config
+/// that can be ignored: one that is set to Kafka's default, or a `*.throttled.replicas` list.
 pub(in crate::admin) fn topic_value(name: &str, value: &str) -> Result<Option<String>, Status> {
     if let Some(definition) = topic_config::definition(name) {
         return spell(name, definition.kind, value).map(Some);
@@ -78,12 +79,13 @@ pub(super) fn group_value(name: &str, value: &str) -> Result<Option<String>, Sta
     spell(name, group_config::definition(name).map_err(refuse)?.kind(), value).map(Some)
 }
 
-/// The elements of a list.
+/// Splits the value of a list config into its elements.
 pub(super) fn words(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// Writes a value as the gateway reads it. A number that only Kafka's wider range has becomes the nearest valid one.
+/// Converts a config value from Kafka's spelling to Tidegate's. A number that is valid only in Kafka's wider range is
+/// clamped.
 fn spell(name: &str, kind: ConfigType, value: &str) -> Result<String, Status> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(refuse(format!("the value of {name} has more than {VALUE_BYTES_MAX} bytes")));
@@ -108,7 +110,8 @@ pub(super) fn refuse(message: impl std::fmt::Display) -> Status {
 mod tests {
     use super::*;
 
-    /// Kafka 4.4 has 37 topic configs. A new config of the node leaves the one list or joins the other.
+    /// Kafka 4.4 has 37 topic configs. A new Tidegate config must either be removed from `ONLY_IN_KAFKA` or be added to
+    /// `is_unknown_to_kafka`.
     #[test]
     fn each_config_of_kafka_is_known_once() {
         let shared = topic_config::DEFINITIONS.iter().filter(|definition| !is_unknown_to_kafka(definition.name));

@@ -1,4 +1,4 @@
-//! Quorums in this process.
+//! Tests of the metadata quorum that run within one process.
 
 mod traps;
 
@@ -204,7 +204,7 @@ async fn what_the_log_has_is_applied_at_the_start() {
     assert_eq!(
         image(&quorum).cluster_id,
         Some(cluster_id(1)),
-        "the first start was cut short before it had founded the cluster"
+        "the first start was cut short before it had bootstrapped the cluster"
     );
     quorum.shutdown().await;
 }

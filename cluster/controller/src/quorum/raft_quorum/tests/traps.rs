@@ -1,5 +1,5 @@
-//! Quorums of several nodes in this process. A test named `trap_…` covers a known weakness of openraft 0.9.25, or a
-//! duty that it leaves to its user.
+//! Tests of multi-node quorums within one process. A test named `trap_…` covers a known weakness of openraft 0.9.25, or
+//! a responsibility that openraft leaves to the application.
 
 use parking_lot::Mutex;
 use tidegate_cluster::peer::message::PeerResponse;
@@ -12,9 +12,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// What happens to the calls from one node to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
-    /// They get no answer, and do not arrive.
+    /// Requests never arrive, and the sender keeps waiting.
     Hang,
-    /// They arrive, and get no answer.
+    /// Requests arrive, but their responses are lost.
     LoseResponses,
     /// Snapshots arrive without their last part.
     CutSnapshots,
@@ -111,7 +111,7 @@ impl Quorum {
         self.network.faults.lock().clear();
     }
 
-    /// Waits until a node knows a controller that `is_meant`, or none.
+    /// Waits until the controller that a node knows, which may be `None`, satisfies `is_meant`.
     async fn sees(&self, id: u64, is_meant: impl Fn(Option<u64>) -> bool) -> Option<u64> {
         let mut leaders = self.node(id).leaders();
         let seen = tokio::time::timeout(TIMEOUT, leaders.wait_for(|leader| is_meant(leader.map(NodeId::get)))).await;
@@ -181,8 +181,8 @@ async fn trap_a_returning_voter_does_not_disturb_the_leader() {
     quorum.stop().await;
 }
 
-/// openraft's leader stays one without a majority. Here it stops being the controller and refuses commands. It also
-/// stops sending, or the voters that still hear it would never elect another one.
+/// In openraft, a leader that loses its majority remains the leader. Here it stops being the controller and rejects
+/// commands. It also stops sending, because voters that still hear it would never elect another leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_leader_without_a_majority_steps_down() {
     let quorum = three().await;
@@ -194,7 +194,7 @@ async fn trap_a_leader_without_a_majority_steps_down() {
     quorum.stop().await;
 }
 
-/// A leader without a majority is the controller again when a voter returns, also if only it has the latest entries.
+/// A leader without a majority is the controller again when a voter returns, even if only it has the latest entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stepped_down_returns() {
     let quorum = three().await;
@@ -295,8 +295,8 @@ async fn trap_a_voter_that_forgot_does_not_count() {
     quorum.stop().await;
 }
 
-/// A node that replaces the founder reads the old log, in which its id is the only voter. It must not elect itself
-/// then.
+/// A node that replaces the first voter replays the old log, in which its id is the only voter. It must not elect
+/// itself at that point.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
     let mut quorum = Quorum::of(1, new_cluster(1)).await;

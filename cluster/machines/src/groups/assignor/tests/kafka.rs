@@ -1,7 +1,7 @@
-//! Our assignors beside those of Kafka 4.4.0.
+//! Compares our assignors with those of Kafka 4.4.0.
 //!
-//! `kafka-4.4.0.ndjson` has groups and what Kafka assigned to them. `make test-outside` also asks Kafka about 1,000
-//! random histories; `UPDATE=1` then writes the file anew.
+//! `kafka-4.4.0.ndjson` contains sample groups and Kafka's assignments for them. `make test-outside` also runs Kafka's
+//! assignors on 1,000 random histories, and regenerates the file if `UPDATE=1` is set.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -52,7 +52,7 @@ impl Sample {
     }
 }
 
-/// Our assignments are as good as those that Kafka gave.
+/// Our assignments are as good as Kafka's recorded assignments.
 #[test]
 fn as_good_as_kafka_was() {
     let samples: Vec<Sample> =
@@ -77,11 +77,11 @@ fn as_good_as_kafka_is() {
         .spawn()
         .unwrap();
     let mut questions = java.stdin.take().unwrap();
-    let mut answers = BufReader::new(java.stdout.take().unwrap()).lines();
+    let mut responses = BufReader::new(java.stdout.take().unwrap()).lines();
     let mut ask = |assignor: &str, group: &Group| {
         let mut sample = Sample { assignor: assignor.to_owned(), group: group.clone(), kafka: BTreeMap::new() };
         writeln!(questions, "{}", serde_json::to_string(&sample).unwrap()).unwrap();
-        sample.kafka = serde_json::from_str(&answers.next().unwrap().unwrap()).unwrap();
+        sample.kafka = serde_json::from_str(&responses.next().unwrap().unwrap()).unwrap();
         sample
     };
 

@@ -1,4 +1,4 @@
-//! The assignors, compared with tables, a model and Kafka.
+//! Tests the assignors against tables of expected results, a brute-force model and Kafka.
 
 mod kafka;
 mod model;
@@ -18,7 +18,7 @@ const CASES: &[(&str, Assignor, &[Step])] = &[
     ("t:6", Assignor::Range, &[("+A +B +C", "A t0,1 | B t2,3 | C t4,5")]),
     ("a:5 b:2 c:1", Assignor::Range, &[("+A +B=a,b +C=a", "A a0,1 b0 c0 | B a2,3 b1 | C a4")]),
     ("t:6", Assignor::RoundRobin, &[("+A +B +C", "A t0,3 | B t1,4 | C t2,5")]),
-    // The turn goes on from topic to topic, and passes over those who do not subscribe.
+    // The rotation continues from topic to topic, and skips members that do not subscribe.
     (
         "a:2 b:3 c:3",
         Assignor::RoundRobin,

@@ -1,4 +1,5 @@
-//! A group by names, for tests. As JSON it is also a question for Kafka's assignors.
+//! A test model of a group that identifies members and topics by name. Its JSON form is also the input for Kafka's
+//! assignors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! A coordinator with Kafka's clients as members.
+//! Test helpers that simulate a coordinator whose members are Kafka clients.
 
 mod model;
 mod scenarios;

@@ -1,4 +1,5 @@
-//! Random histories of a group with members of all three protocols, which converts it back and forth.
+//! Tests random histories of a group with members of all three protocols, in which the group is repeatedly converted to
+//! and from a classic group.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ enum Event {
     /// A client starts. If it was running, it has crashed.
     Start(usize),
     Stop(usize),
-    /// A client sends its next request, or looks for the answer.
+    /// A client sends its next request, or checks for the response.
     Turn {
         index: usize,
         is_lost: bool,
@@ -266,7 +267,7 @@ impl Model {
         assert_eq!(counted, self.simulation.coordinator.list().iter().map(|group| group.bytes).sum::<usize>());
     }
 
-    /// After the sessions of crashed clients have ended, the others read all partitions in equal shares.
+    /// After the sessions of crashed clients expire, all partitions are divided evenly among the remaining clients.
     fn settle(&mut self) {
         for _ in 0..20 {
             for event in [Event::Round, Event::Round, Event::Other(Act::Pass { seconds: 10 })] {

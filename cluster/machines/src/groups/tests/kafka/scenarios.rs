@@ -1,4 +1,4 @@
-//! Time limits, fencing and bounds.
+//! Tests timeouts, fencing and size limits for Kafka members.
 
 use bytes::Bytes;
 use tidegate_model::error::{Error, MemberError};
@@ -203,7 +203,8 @@ fn an_assignor_with_its_own_data_keeps_its_group() {
     assert_eq!(simulation.beat(&named("b", 0), 0), Ok(3));
 }
 
-/// It would take the join for a success, and commit its old positions in the partitions of others.
+/// Otherwise the removed member would treat its join as successful, and commit stale positions in other members'
+/// partitions.
 #[test]
 fn an_expelled_member_learns_of_it_beside_other_protocols() {
     let mut simulation = Simulation::new();

@@ -1,4 +1,4 @@
-//! Offsets in transactions, on a coordinator whose log has real batches.
+//! Tests transactional offset commits on a coordinator whose log consists of real record batches.
 
 mod scenarios;
 

@@ -1,4 +1,4 @@
-//! One rule of pending offsets in each test.
+//! Tests the rules for pending offsets, one rule per test.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +90,8 @@ fn the_next_owner_waits() {
     }
 }
 
-/// A late poll does not replace a pending offset, and an early one does not outlast its abort.
+/// A late poll does not replace a pending offset, and a position acknowledged before the marker does not survive an
+/// abort.
 #[test]
 fn polls_leave_pending_offsets_alone() {
     for (acknowledged, outcome, expected) in [(2, Commit, 5), (5, Abort, 0)] {
@@ -158,7 +159,7 @@ fn an_orphan_is_found_by_its_offset() {
     }
 }
 
-/// Neither the group nor its offsets go while one is pending, also if its members read another topic.
+/// While an offset is pending, neither the group nor its offsets are deleted, even if the members read another topic.
 #[test]
 fn nothing_is_deleted_meanwhile() {
     let other = GroupSubscription { topics: [TopicName::new("other").unwrap()].into(), ..subscription(0) };

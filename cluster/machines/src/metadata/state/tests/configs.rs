@@ -1,4 +1,4 @@
-//! The configs of groups and of the cluster.
+//! Tests group configs and cluster configs.
 
 use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
 use tidegate_model::metadata::image::ClusterSecret;

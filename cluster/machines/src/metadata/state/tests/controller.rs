@@ -1,4 +1,4 @@
-//! Tables for each kind of election, and for the life of a node.
+//! Table-driven tests of each kind of election, and of a node's life cycle.
 
 use tidegate_model::metadata::command::{InSyncChange, LogReport, PartitionId, RequestedElection};
 use tidegate_model::metadata::election::{LogEnd, LossRisk};
@@ -344,8 +344,8 @@ fn unclean_elections() {
     table(&[1, 2, 3], &[(|c| c.lag(2).elect(RequestedElection::Unclean), "1 [13] []")]);
 }
 
-/// How a replica has restarted decides how far its log is trusted. It does not lead on its own word, unless it is the
-/// only replica and has kept its disk.
+/// The way a replica restarted determines how far its log is trusted. Its own report is not enough to elect it, unless
+/// it is the only replica and has kept its disk.
 #[test]
 fn restarts_and_lost_records() {
     for (durability, start, risk) in [

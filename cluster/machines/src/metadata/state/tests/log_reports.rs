@@ -1,4 +1,5 @@
-//! Elections by evidence: random histories in which one replica goes back in time without knowing it, and a table.
+//! Tests elections from log end reports, with a table of cases and with random histories in which one replica is
+//! silently restored from an older copy.
 
 use tidegate_model::metadata::command::{InSyncChange, LogReport, RequestedElection};
 use tidegate_model::metadata::election::LogEnd;
@@ -8,7 +9,7 @@ use super::controller::{Cluster, FIRST, Start, nodes};
 use super::*;
 use crate::metadata::election::ElectionKind;
 
-/// The replica that goes back in time. The order of the replicas is random, so it may be any of them.
+/// The replica that is silently restored from an older copy. The replica order is random, so it can be in any position.
 const LIAR: u64 = 1;
 
 /// A log has the epoch of each record. An epoch and an offset identify a record.
@@ -17,7 +18,7 @@ type Log = Vec<LeaderEpoch>;
 #[derive(Debug, Clone, Copy)]
 enum Event {
     Append,
-    /// A follower takes the leader's log, without so many of its last records.
+    /// A follower copies the leader's log, except for the given number of records at the end.
     Copy(u64, usize),
     /// The leader reviews its followers, and finds that this one lags.
     Review(Option<u64>),
@@ -149,7 +150,7 @@ impl World {
         Some(())
     }
 
-    /// As `partition::in_sync`.
+    /// Mirrors the leader's ISR check in `partition::in_sync`.
     fn review(&mut self, lagging: Option<NodeId>) -> Option<()> {
         let leader = self.leader()?;
         let partition = self.cluster.partition();
@@ -282,7 +283,7 @@ fn a_repeated_discard_changes_nothing() {
     assert_eq!(cluster.must(&discard).shows(), "1 [123] []");
 }
 
-/// The node of a recovery leads, also if it has lost its power before.
+/// The node from which a cluster is recovered becomes the leader, even after a power failure.
 #[test]
 fn a_recovered_node_waits_for_no_other() {
     let mut cluster = cluster(&[1, 2, 3]);

@@ -1,4 +1,4 @@
-//! The effects of commands on the metadata.
+//! Tests the effect of each command on the metadata.
 
 mod configs;
 mod controller;

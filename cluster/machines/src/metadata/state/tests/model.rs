@@ -1,4 +1,4 @@
-//! Random histories of a partition on six nodes, against a model of the records that each replica has.
+//! Checks random histories of a partition on six nodes against a model of each replica's records.
 
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_model::metadata::election::LossRisk;

@@ -1,4 +1,4 @@
-//! The owners of producer names.
+//! Tests the ownership of producer names.
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn bind(state: &mut MetadataState, prefix: &str, number: i64) -> bool {
     is_done(state, &Command::BindProducer { name, producer_id: number << CHECK_BITS, epoch })
 }
 
-/// A user leaves names for others. A name that is bound begins its next epoch, whatever the limit is.
+/// One user cannot bind all producer names. An already bound name can start its next epoch even at the limit.
 #[test]
 fn names_have_a_per_user_limit() {
     for (prefix, expected) in [("User:CN=a b ", 7_500), ("", 10_000)] {
@@ -29,7 +29,7 @@ fn names_have_a_per_user_limit() {
     }
 }
 
-/// Names end with their user. Their epochs are not assigned again.
+/// A user's producer names are deleted with the user. Their epochs are never reused.
 #[test]
 fn names_end_with_their_user() {
     let user = Principal::user("a").unwrap();

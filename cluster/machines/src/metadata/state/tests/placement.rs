@@ -1,4 +1,4 @@
-//! The placement of replicas, in small random clusters and in a large one.
+//! Tests replica placement in small random clusters and in one large cluster.
 
 use std::time::Instant;
 
@@ -68,8 +68,8 @@ fn small_topics_and_absent_nodes() {
     }
 }
 
-/// 100 brokers in five racks get even shares of 1,000 topics with 10 partitions. When a broker fails, many others share
-/// its partitions, and when a rack fails, every partition keeps a leader. `--nocapture` shows the times.
+/// 1,000 topics with 10 partitions each are spread evenly over 100 brokers in five racks. A failed broker's partitions
+/// go to many other brokers, and every partition keeps a leader when a rack fails. `--nocapture` prints the timings.
 #[test]
 #[ignore = "make test-long"]
 fn a_hundred_brokers() {

@@ -1,7 +1,7 @@
 //! The processes that run Kafka's clients, and the calls to them.
 //!
 //! A driver prints its port, and ends with its standard input. Each connection to it has at most one producer and one
-//! consumer. A call is a line `[name, argument]`. Its answer is a line with the result, or with `error` and `detail`.
+//! consumer. A call is a line `[name, argument]`. Its response is a line with the result, or with `error` and `detail`.
 //!
 //! | call | argument | result |
 //! |---|---|---|

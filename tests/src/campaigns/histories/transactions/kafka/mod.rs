@@ -1,4 +1,4 @@
-//! Kafka's clients beside the HTTP ones: Java with the transactions of KIP-890, and librdkafka with the older ones.
+//! Runs Kafka clients alongside the HTTP clients: Java with KIP-890 transactions, librdkafka with the older protocol.
 //!
 //! They write to the partitions of the HTTP clients and to the topic `relay`, which they copy in one group.
 
