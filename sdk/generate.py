@@ -9,6 +9,7 @@ import json
 import keyword
 import re
 import sys
+import textwrap
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -199,10 +200,18 @@ def python_calls():
             yield from python_call(operation, is_async)
 
 
+def doc_comment(text, indent=""):
+    """Formats a TypeScript doc comment, wrapped at 120 columns."""
+    lines = textwrap.wrap(text.replace("*/", "* /"), 113 - len(indent), break_long_words=False, break_on_hyphens=False)
+    if len(lines) <= 1:
+        return f"{indent}/** {''.join(lines)} */"
+    return "\n".join([f"{indent}/**", *(f"{indent} * {line}" for line in lines), f"{indent} */"])
+
+
 def typescript_types():
     yield f"// The JSON objects of the API. {NOTICE}"
     for name, schema in USED.items():
-        yield f"\n/** {text_of(schema)} */"
+        yield "\n" + doc_comment(text_of(schema))
         if "properties" not in schema:
             yield f"export type {name} = {type_of(schema, TYPESCRIPT)};"
             continue
@@ -210,7 +219,7 @@ def typescript_types():
         yield f"export type {name} = {{"
         for field, inner in schema["properties"].items():
             if text_of(inner):
-                yield f"  /** {text_of(inner).replace('*/', '* /')} */"
+                yield doc_comment(text_of(inner), "  ")
             yield f"  {field}{'?' * (field not in schema.get('required', []))}: {type_of(inner, TYPESCRIPT)};"
         yield "};"
 

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 pub const PROBLEM_JSON: &str = "application/problem+json";
 /// The media type of server-sent events.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
-/// The media type of stored batches.
+/// The media type of binary Kafka record batches, as they are stored in the log.
 pub(crate) const BATCHES: &str = "application/vnd.tidegate.batches";
 /// The media type of a poll response that contains stored batches.
 pub(crate) const POLLED_BATCHES: &str = "application/vnd.tidegate.polled-batches";

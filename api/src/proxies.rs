@@ -26,11 +26,12 @@ impl TrustedProxies {
     pub fn parse(entries: &[impl AsRef<str>]) -> Result<Self, String> {
         let read = |text: &str| match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
             Err(_) => Err(format!("'{text}' is not an IP address or a network such as 10.0.0.0/24")),
-            Ok(network) if network.prefix_len() == 0 => {
-                Err(format!("'{text}' would let every client choose its address; list only the proxies' networks"))
-            }
+            Ok(network) if network.prefix_len() == 0 => Err(format!(
+                "trusting '{text}' as a proxy would let every client forge its address; list only the proxies' \
+                     networks"
+            )),
             Ok(network) if network.addr() != network.addr().to_canonical() => {
-                Err(format!("'{text}' must be written as IPv4"))
+                Err(format!("'{text}' is an IPv4-mapped IPv6 address, and must be written as IPv4"))
             }
             Ok(network) => Ok(network),
         };

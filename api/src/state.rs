@@ -108,7 +108,7 @@ impl fmt::Debug for ApiConfig {
     }
 }
 
-/// The state of all handlers, and the caller of one request. Cheap to clone; clones are the same state.
+/// The state that all HTTP handlers share, plus the current request's authenticated caller. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ApiState {
     inner: Arc<Inner>,

@@ -172,10 +172,11 @@ impl FetchedRecords {
 }
 
 impl FetchedBatches {
-    /// Parses a binary fetch response, and checks it so that the client neither skips records nor repeats a request
-    /// forever. The batches must be complete, and their offsets must increase from `start`. The `next-offset` header
-    /// must be the offset after the last batch. It may also lie beyond that, up to the last stable offset, because the
-    /// server skips transaction markers and aborted records.
+    /// Parses a binary fetch response, and validates its offsets so that the client neither skips records nor loops.
+    ///
+    /// The batches must be complete, with offsets that increase from `start`. The `next-offset` header is normally the
+    /// offset after the last batch. It may be as high as the last stable offset, because the server skips transaction
+    /// markers and aborted records.
     pub(crate) fn read(response: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
         let last_stable_offset = response.header("last-stable-offset").ok();
         let fetched = Self {
@@ -299,8 +300,8 @@ fn records_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
     fetch.on(call).query_if("max_records", fetch.max_records).bounded(bound)
 }
 
-/// Builds a request for the first of a partition's last `records` records. The client cannot compute that offset,
-/// because not every offset holds a record.
+/// Builds a request that finds the offset at which a partition's last `records` records begin. The client cannot
+/// subtract from the end offset, because not every offset holds a record.
 pub(crate) fn tail_call(topic: &str, partition: u32, records: u64) -> Call {
     let from = StartPosition::Tail(records.min(Offset::MAX.get()));
     records_call(topic, partition, &Fetch { from, max_records: Some(1), max_bytes: Some(1), ..Fetch::default() })

@@ -21,9 +21,11 @@ const RECORDS: u64 = 1 << 20;
 pub enum FollowEvent {
     /// Records of one partition, in order.
     Records(Vec<Record>),
-    /// Records are missing from the stream, which expected offset `from` and continues at offset `to`. `to` is greater
-    /// if records were deleted, and less if the end of the log was lost. If the two are equal, compaction has removed
-    /// later tombstones that the stream had not delivered yet.
+    /// Records are missing from the stream, which expected offset `from` and continues at offset `to`.
+    ///
+    /// - `to > from`: the records in between were deleted.
+    /// - `to < from`: the partition lost the end of its log.
+    /// - `to == from`: compaction removed tombstones that the stream had not reached yet.
     Gap {
         partition: u32,
         /// The offset that was expected next.

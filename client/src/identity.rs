@@ -55,8 +55,9 @@ impl Client {
         Ok(identity)
     }
 
-    /// Binds a name (1–128 visible ASCII characters) to a producer id and starts a new epoch. Requests with an earlier
-    /// epoch are rejected from then on. The headers `Producer-Id`, `Producer-Epoch` and `Producer-Seq` use such names.
+    /// Registers a producer name (1–128 visible ASCII characters), and returns its producer id with a new epoch.
+    /// Producers that use an earlier epoch of the name are fenced. A produce request gives the name in its
+    /// `Producer-Id` header, together with `Producer-Epoch` and `Producer-Seq`.
     ///
     /// # Errors
     /// [`Error::Input`] for an invalid name; a problem with status 404 or 405 if the server does not support names. The

@@ -63,8 +63,9 @@ pub struct RecordPosition {
 }
 
 impl RecordPosition {
-    /// The placeholder for an unknown offset. It is used with [`Acks::None`], and for a duplicate that is older than
-    /// the producer's last five batches, because a partition remembers only their offsets.
+    /// The placeholder for an unknown offset. The offset is always unknown with [`Acks::None`]. It can also be unknown
+    /// for a retried batch that was already written, because a partition remembers the offsets of only a producer's
+    /// last five batches.
     pub const NO_OFFSET: u64 = u64::MAX;
 }
 

@@ -60,9 +60,11 @@ pub(crate) async fn send(client: &Client, call: &Call) -> Result<HttpResponse, E
     }
 }
 
-/// Builds the final error of a retried request. If an earlier attempt had an unknown outcome (`unclear`), the `last`
-/// error is marked as having possible side effects. A permanent conflict (409) is not marked: had the earlier attempt
-/// succeeded, the server would have returned that attempt's result instead of a conflict.
+/// Builds the error to report after all attempts of a request have failed. `unclear` is the error of an earlier attempt
+/// that may have succeeded. If there is one, the result reports possible side effects.
+///
+/// The exception is a `last` error that is a non-retryable conflict (409). It proves that no attempt succeeded, because
+/// the server would otherwise have repeated the successful response.
 fn of_all_attempts(last: Error, unclear: Option<Error>) -> Error {
     let Some(unclear) = unclear else { return last };
     let Error::Problem(mut problem) = last else { return unclear };

@@ -53,7 +53,7 @@ pub use replica_manager::RoleChanges;
 pub use stored::FileRanges;
 pub use stored::append::{Acks, AppendReceipt, DuplicateStatus};
 pub use subscription::{
-    FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery,
+    FetchError, FetchLimits, Fetched, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetLookup, OffsetQuery,
     OffsetReset, ReadBound, StartPosition, Subscription,
 };
 pub use tidegate_machines::groups::{

@@ -29,7 +29,8 @@ use crate::start::{StartError, advertised_address, off_runtime, random, random_u
 /// How long an initial voter of a new cluster waits for the others before it serves clients.
 const INITIAL_VOTERS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The running metadata quorum and peer components.
+/// The components that make this node part of a cluster: its metadata quorum instance and its connections to other
+/// nodes.
 #[derive(Debug)]
 pub(crate) struct Membership {
     quorum: Arc<RaftQuorum>,
@@ -41,8 +42,8 @@ pub(crate) struct Membership {
 #[derive(Debug)]
 struct Peers {
     address: String,
-    /// The voters that bootstrap a new cluster together. Set only if this node is one of them and is starting for the
-    /// first time, in which case it waits for the others before it serves clients.
+    /// The initial voters of a new cluster, for which this node waits before it serves clients. Empty unless this node
+    /// is an initial voter itself and is starting for the first time.
     awaited: BTreeSet<NodeId>,
     controller: Arc<Controller>,
     service: Arc<PeerService>,
@@ -135,8 +136,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Starts serving the followers of the broker's partitions. In a new cluster, this then waits for the other initial
-    /// voters, because a topic created before they have registered would get fewer replicas.
+    /// Starts serving replication requests from followers. In a new cluster, then waits for the other initial voters to
+    /// register, because a topic created before that would get fewer replicas.
     pub(crate) async fn serve_partitions(&self, broker: &Broker) {
         let Some(peers) = &self.peers else { return };
         peers.service.set_broker(broker);

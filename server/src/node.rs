@@ -417,8 +417,8 @@ fn client_address(config: &Config, bound: SocketAddr) -> String {
     advertised_address(config.advertised.as_ref(), &config.listener, bound).to_string()
 }
 
-/// The HTTP address to register in the cluster metadata. With TLS it includes the scheme. Without the scheme, TLS
-/// clients would assume that the node is behind a proxy and not connect to it directly.
+/// The HTTP address to register in the cluster metadata. With TLS it begins with `https://`, because clients that use
+/// TLS connect directly only to nodes that advertise it.
 fn registered_address(config: &Config, bound: SocketAddr) -> String {
     let address = client_address(config, bound);
     if config.tls.client.is_some() { format!("https://{address}") } else { address }

@@ -6,12 +6,12 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Reports that the node is ready.
+/// Tells systemd that the node is ready.
 pub fn ready() {
     notify("READY=1");
 }
 
-/// Reports that the node is stopping.
+/// Tells systemd that the node is stopping.
 pub fn stopping() {
     notify("STOPPING=1");
 }
@@ -28,7 +28,7 @@ fn send(socket: &OsStr, state: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// A path, or an abstract socket name after `@`.
+/// Parses the address of systemd's notification socket: a path, or `@` followed by an abstract socket name.
 fn address(socket: &OsStr) -> io::Result<SocketAddr> {
     match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => named(name),

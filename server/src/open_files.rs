@@ -30,9 +30,11 @@ pub(crate) fn raise() -> Option<u64> {
     current
 }
 
-/// Reduces `limits` to fit into `open_files` file descriptors. Files held by responses and connections to push
-/// endpoints get a sixteenth each. Client connections and partitions split the rest equally, and connections also get
-/// whatever a low partition limit leaves unused.
+/// Lowers `limits` so that the node needs at most `open_files` file descriptors.
+///
+/// Some descriptors are reserved for the node itself. Of the others, up to a sixteenth is for files that responses read
+/// from, and another sixteenth for webhook connections. Client connections and partitions get half of the rest each. If
+/// one of the two has a lower limit, the other can use the difference.
 pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {

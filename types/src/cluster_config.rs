@@ -264,7 +264,8 @@ pub fn resolve(name: &str, value: &str) -> Result<Resolved, ConfigError> {
     }
 }
 
-/// Returns the values to store, by name. If a config is given in several units, the smallest unit wins.
+/// Returns the config values to store, by name. If a config is given in several units, the smallest unit wins: for
+/// example, `log.retention.ms` overrides `log.retention.hours`.
 pub fn settle(given: impl IntoIterator<Item = Resolved>) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::<&str, Resolved>::new();
     for config in given {

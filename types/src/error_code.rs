@@ -191,7 +191,8 @@ error_codes! {
     /// The caller has no such transaction, or the transaction ended so long ago that its outcome is no longer stored.
     TransactionNotFound = "transaction-not-found", "No such transaction", retryable: false, side_effects: None,
         advice: "Use the `transaction_id` that was returned when the transaction started, as the same user. If the commit was sent long ago, check whether its records are in the topic.";
-    /// The transaction was aborted, so no reader receives its records. `reason` says why.
+    /// The transaction was aborted, either earlier or because this request failed. None of its records, offsets or
+    /// queue acknowledgements are committed. `reason` says why.
     TransactionAborted = "transaction-aborted", "Transaction aborted", retryable: false, side_effects: None,
         advice: "Start a new transaction, and send all steps again.";
     /// The transaction is already committed, so it accepts no further requests to write and cannot be aborted.
@@ -313,7 +314,8 @@ error_codes! {
     /// The partition has fewer in-sync replicas than `min.insync.replicas`. Nothing was written.
     NotEnoughReplicas = "not-enough-replicas", "Not enough replicas", retryable: true, side_effects: None,
         advice: "Retry the request after `Retry-After` seconds. If the error persists, start the nodes that are down.";
-    /// The metadata quorum did not respond in time.
+    /// A request to the metadata quorum did not complete. For example, it timed out, the quorum's leader was changing,
+    /// or the node's metadata store has stopped.
     MetadataUnavailable = "metadata-unavailable", "Metadata unavailable", retryable: true, side_effects: Possible,
         advice: "Check whether the change was made. If not, retry the request. `PUT` on a topic is safe to retry without checking.";
     /// The partition's files cannot be read or written: the disk failed, or the partition could not be opened. Nothing

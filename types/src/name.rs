@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
-/// The names reserved for existing and planned internal topics, and for Kafka's. The list must never grow, because
-/// clients may already use any other name. `__checksum` is reserved because it is the last entry of checkpoint files.
+/// Topic names that clients cannot use. Most belong to Tidegate's or Kafka's internal topics; `__checksum` names the
+/// checksum entry in checkpoint files. Never add a name, because a client may already have a topic with that name.
 const RESERVED: [&str; 8] = [
     "__audit",
     "__checksum",

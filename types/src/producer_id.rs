@@ -18,8 +18,9 @@ pub const NAMED_IDS: i64 = 1 << 61;
 /// The bit that marks producer ids that are hashes of an `Idempotency-Key`. Each such id belongs to one request, or to
 /// one separately written part of a streamed request.
 pub const IDEMPOTENCY_KEY_IDS: i64 = 1 << 62;
-/// How many low bits of an assigned producer id hold a hash of its serial number, keyed with the cluster's secret. A
-/// client therefore cannot guess the id of another client, and the cluster recognises ids of other clusters.
+/// The number of low bits in a cluster-assigned producer id that serve as a signature. They hold a hash of the id's
+/// serial number, keyed with the cluster's secret. This keeps clients from guessing each other's ids, and reveals ids
+/// that another cluster assigned.
 pub const CHECK_BITS: u32 = 20;
 /// The number of producer ids that the cluster can assign. All are below 2⁵³, so that JSON numbers represent them
 /// exactly.
@@ -33,12 +34,12 @@ pub const fn number_of(id: i64) -> i64 {
 
 /// The largest producer epoch that a batch header can hold. After it, a producer needs a new id.
 pub const EPOCH_MAX: i16 = i16::MAX;
-/// The first epoch that the cluster assigns to a named producer. Clients that choose their own epochs use lower values,
-/// so the two kinds never collide.
+/// The first epoch that the cluster assigns to a producer that identifies itself by name. Such a producer may instead
+/// choose its own epochs. Those must be below this value, so they never collide with assigned ones.
 pub const FIRST_ASSIGNED_EPOCH: i64 = 1 << 15;
 
-/// Converts a named producer's epoch to the 16-bit epoch in batch headers. After 32,768 assigned epochs, the name gets
-/// a new producer id.
+/// Converts the 64-bit epoch of a named producer to the 16-bit epoch in batch headers. The result wraps around every
+/// 32,768 epochs, at which point the producer gets a new producer id.
 pub const fn epoch_in_batch(epoch: i64) -> i16 {
     (epoch & (FIRST_ASSIGNED_EPOCH - 1)) as i16
 }
@@ -102,8 +103,8 @@ pub fn sequence_after(sequence: i32, records: u32) -> i32 {
     sum.cast_signed()
 }
 
-/// How many records `sequence` is before `last`; `None` if it comes after `last`. Sequences wrap around, so the result
-/// is below 2³⁰.
+/// Returns how far the producer sequence number `sequence` is behind `last`, or `None` if it is ahead. Because sequence
+/// numbers wrap around, a distance of 2³⁰ or more counts as ahead.
 pub fn sequences_behind(sequence: i32, last: i32) -> Option<u32> {
     let behind = last.wrapping_sub(sequence).cast_unsigned() & i32::MAX.unsigned_abs();
     (behind < 1 << 30).then_some(behind)

@@ -239,8 +239,8 @@ pub fn definition(name: &str) -> Option<&'static ConfigDefinition> {
     DEFINITIONS.iter().find(|d| d.name == name)
 }
 
-/// Whether this version implements the topic config `name`. True for an unknown name, because the caller may be a
-/// client that is older than the node.
+/// Whether setting the topic config `name` has an effect in this version. An unknown name is assumed to have one,
+/// because the caller may be a client that is older than the node.
 pub fn acts(name: &str) -> bool {
     definition(name).is_none_or(|definition| definition.effect != ConfigEffect::None)
 }
@@ -301,7 +301,8 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: i64,
     /// How far a record's timestamp may lie in the future (`message.timestamp.after.max.ms`).
     pub timestamp_after_max_ms: i64,
-    /// `min.insync.replicas`; `None` is the majority of a partition's replicas.
+    /// The number of in-sync replicas that a write requires (`min.insync.replicas`); `None` means a majority of the
+    /// partition's replicas.
     pub in_sync_min: Option<usize>,
     /// Whether an out-of-sync replica may become the leader (`unclean.leader.election.enable`).
     pub unclean_election: bool,

@@ -32,7 +32,8 @@ pub struct ProducerEpoch {
 }
 
 impl ProducerEpoch {
-    /// Creates a producer id at its first epoch. `coordinator` is a partition of `__transaction_state`, below 1,024.
+    /// Creates a new transactional producer id, with its first epoch. The id combines bits of `random` with
+    /// `coordinator`, the number of the `__transaction_state` partition that manages it, which must be below 1,024.
     pub fn first(coordinator: PartitionIndex, random: u64) -> Self {
         let random = random.cast_signed() & ((1 << RANDOM_BITS) - 1);
         Self { id: TRANSACTIONAL_IDS | (i64::from(coordinator.get()) << RANDOM_BITS) | random, epoch: 0 }
@@ -57,16 +58,16 @@ impl From<ProducerSequence> for ProducerEpoch {
     }
 }
 
-/// The id by which clients refer to one transaction. Its text has 32 hexadecimal digits: 16 of the producer id, 4 of
-/// the epoch, and 12 of the time. The highest bit of the epoch is `is_single_request`.
+/// The id by which clients refer to one transaction. It is written as 32 hexadecimal digits: 16 for the producer id, 4
+/// for the producer epoch, and 12 for the start time. The epoch's highest bit stores the `is_single_request` flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TransactionId {
     /// When the transaction started, by its coordinator's clock.
     pub begun_at: Timestamp,
     /// The producer id and epoch in the transaction's batches.
     pub producer: ProducerEpoch,
-    /// Whether a single request starts, writes and commits the transaction. The flag means that the outcome is not
-    /// stored under this id, so it is also set for the transactions of Kafka's clients.
+    /// Set if the transaction's outcome is not stored under this id. This applies to transactions that a single request
+    /// starts, writes and commits, and also to the transactions of Kafka's clients.
     pub is_single_request: bool,
 }
 

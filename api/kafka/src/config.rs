@@ -12,7 +12,7 @@ use tidegate_types::limits::Limits;
 use crate::context::Context;
 use crate::wire::{Body, Request, WireError};
 
-/// Decodes a request that the connection does not handle itself. The future returns the body of the response.
+/// A function that decodes a Kafka request and starts its handler. The returned future yields the response body.
 pub type Dispatch = for<'c> fn(&'c Context, &Request) -> Result<BoxFuture<'c, Result<Body, WireError>>, WireError>;
 
 /// The settings and node services that the Kafka listener needs.

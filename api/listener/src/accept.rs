@@ -30,7 +30,8 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Unanswered keep-alive probes after which the connection is closed, two minutes after its last byte.
 const KEEPALIVE_PROBES: u32 = 4;
-/// How long to wait before the next accept if the process has no file handle left and no connection ends.
+/// How long to pause accepting connections when the process runs out of file handles. The pause ends early if a
+/// connection closes.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of connections over the connection limit that are kept open to receive an error response. Further
 /// connections are closed immediately.
@@ -102,7 +103,7 @@ pub struct ConnectionGuard {
 }
 
 impl ConnectionGuard {
-    /// Waits until a shutdown begins or enters a later stage than at the last call. Returns the current stage.
+    /// Waits until the listener's shutdown reaches a stage that this method has not returned before, and returns it.
     pub async fn shutdown(&mut self) -> ShutdownStage {
         let seen = self.seen;
         // The sender outlives all guards; without it there would be nothing left to serve.

@@ -39,7 +39,7 @@ pub struct CredentialKey<'a> {
     pub bytes: &'a [u8],
 }
 
-/// The connection's last verified credential, cached with the gateway that acts for its user.
+/// The connection's last verified credential, cached with the `Gateway` that runs operations as its user.
 struct LastCredential {
     kind: u8,
     credential: Vec<u8>,
@@ -69,8 +69,8 @@ impl Client {
         Self { address, ..self.clone() }
     }
 
-    /// Returns the cached gateway if `key` is the last verified credential and came from the same address. The
-    /// comparison always reads all bytes to avoid a timing leak, because a proxy sends many clients' credentials on one
+    /// Returns the cached authentication result if `key` is this connection's last verified credential and came from
+    /// the same address. The comparison takes constant time, because a proxy sends many clients' credentials on one
     /// connection.
     #[inline]
     pub fn recall(&self, key: CredentialKey<'_>, now: Instant) -> Option<Gateway> {
@@ -82,7 +82,7 @@ impl Client {
         (std::hint::black_box(difference) == 0).then(|| last.gateway.clone())
     }
 
-    /// Keeps the gateway of a verified credential for [`Client::recall`].
+    /// Caches a successful authentication, so that [`Client::recall`] can skip verifying the same credential again.
     pub fn remember(&self, key: CredentialKey<'_>, gateway: Gateway, now: Instant) {
         *self.last.lock() =
             Some(LastCredential { kind: key.kind, credential: key.bytes.to_vec(), gateway, until: now + REUSE_TIME });

@@ -11,10 +11,10 @@ use tidegate_cluster::{Limit, Permits};
 use tidegate_model::tasks::run_blocking;
 use tokio::time::Instant;
 
-/// How long a lookup waits for a permit.
+/// How long a DNS lookup waits to start while too many others are running.
 const LOOKUP_WAIT: Duration = Duration::from_secs(10);
 
-/// Resolves `host:port`. An IP address needs no permit from `lookups`.
+/// Resolves `host:port`. `lookups` limits the number of concurrent DNS lookups.
 ///
 /// # Errors
 /// The resolver fails, or too many lookups are running.

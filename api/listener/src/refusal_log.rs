@@ -12,7 +12,8 @@ const LINES_MAX: usize = 20;
 /// The length at which a logged warning is cut off.
 const LINE_CHARS_MAX: usize = 500;
 
-/// A rate-limited log for one kind of refusal, so that a flood of one kind does not hide the others.
+/// A rate-limited log of warnings about rejected clients. Each kind of rejection has its own instance, so that a flood
+/// of one kind does not hide the others.
 #[derive(Debug, Default)]
 pub struct RefusalLog(Mutex<Vec<LoggedLine>>);
 

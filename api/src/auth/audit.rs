@@ -9,8 +9,8 @@ use tidegate_types::{ErrorCode, json_pointer};
 
 use crate::error::ApiError;
 
-/// The body size limits for audited requests: the general limit, and the limit for requests that need a cluster
-/// permission. They are low because parsed JSON takes up to 100 times the size of its text.
+/// The maximum body size of an audited request. It is low because parsed JSON takes up to 100 times the size of its
+/// text. Requests that need a cluster permission are limited by `OPERATOR_BODY_BYTES_MAX` instead.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const OPERATOR_BODY_BYTES_MAX: usize = 2 << 20;
 
@@ -29,6 +29,8 @@ impl AuditedBody {
         }
     }
 
+    /// Checks the size of an audited request's body.
+    ///
     /// # Errors
     /// 413 `body-too-large` if the body is too large for an audit event.
     pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ApiError> {

@@ -44,7 +44,8 @@ const fn cluster(operation: Operation) -> Need {
 
 const CHANGE: Option<AuditKind> = Some(AuditKind::Change);
 
-/// Operation ids, grouped by required authorization and by kind of audit event.
+/// The access rules of the HTTP API. Each row has a required authorization, the kind of audit event to write, and the
+/// space-separated ids of the operations that it applies to.
 const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (Need::Public, None, "getLiveness getOpenApi getSignInMethods"),
     (Need::Optional, None, "getReadiness openSocket"),

@@ -18,8 +18,8 @@ use tokio::time::{Instant, Sleep};
 use super::activity::{Activity, IDLE, IN_HEAD, UPGRADED};
 use super::placeholders::{Next, SendfileQueue};
 
-/// A client that sends nothing for this long after the last response is assumed to have read it. Closing earlier could
-/// reset the connection, so a slow client would lose the response and not learn that nothing was written.
+/// After its last response, a connection is closed once the client has been silent for this long. Closing while the
+/// client is still sending would reset the connection, and the client could lose the response.
 const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
 /// How long bytes are read from a client that does not stop sending after the last response.
 const LINGER_MAX: Duration = Duration::from_secs(30);
@@ -113,8 +113,7 @@ impl Socket {
         Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "timed out reading the request headers"))
     }
 
-    /// Returns an error once a connection upgraded to WebSocket must close, because it is idle or the node is stopping.
-    /// Before the upgrade, the task that drives the connection checks this instead.
+    /// Returns an error once a WebSocket connection must close, because it is idle or the node is stopping.
     fn poll_cutoff(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         if self.activity.phase() != UPGRADED {
             return Poll::Pending;

@@ -5,11 +5,11 @@ use tidegate_types::ErrorCode;
 
 use super::ApiError;
 
-/// The first path segments of the proxy's API, versions 2 and 3.
+/// The first path segments of the Kafka REST proxy's API, versions 2 and 3.
 const ROOTS: [&str; 3] = ["topics", "consumers", "v3"];
 
 impl ApiError {
-    /// Adds `error_code` and `message` if the path belongs to the proxy's API.
+    /// Adds `error_code` and `message` to the error body if the request's path belongs to the Kafka REST proxy's API.
     ///
     /// The codes come from the proxy's `Errors` class. If the proxy has no code for an error, the HTTP status is used.
     #[must_use]

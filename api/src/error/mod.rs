@@ -48,8 +48,8 @@ impl ApiError {
         Self(Box::new(ProblemFields { code, detail: detail.into(), extras, headers, side_effects, inner: None }))
     }
 
-    /// An internal fault. The client gets the general description of `code`; the log gets `inner` with the request's
-    /// id.
+    /// Creates an error for a failure inside the server. The client gets the general description of `code`; the log
+    /// gets `inner` with the request's id.
     pub fn fault(code: ErrorCode, inner: impl Display) -> Self {
         Self::new(code, code.description()).logging(inner)
     }
@@ -103,7 +103,8 @@ impl ApiError {
         }
     }
 
-    /// Makes the error's location relative to the whole body, after the value at `parent` was parsed separately.
+    /// Prefixes the error's JSON pointer with `parent`. Used when the value at `parent` was parsed separately from the
+    /// rest of the request body.
     #[must_use]
     pub(crate) fn within(mut self, parent: &str) -> Self {
         let extend = |pointer: &mut Value| {
@@ -190,7 +191,8 @@ impl ApiError {
         &self.0.extras
     }
 
-    /// The HTTP status of the code. 503 promises that nothing was changed; if that is uncertain, the status is 504.
+    /// The error's HTTP status. 503 promises that nothing was changed, so it becomes 504 if the request may have had an
+    /// effect.
     pub fn status(&self) -> StatusCode {
         match status_of(self.code()) {
             StatusCode::SERVICE_UNAVAILABLE if self.side_effects() == SideEffects::Possible => {

@@ -128,8 +128,8 @@ impl FilterFields {
         self.compile_with(caller.read_filter().as_deref(), caller.limit(LimitKind::Filters), caller.clock(), place)
     }
 
-    /// Compiles the filter; `None` if there are no conditions. `place` is the first character of the pointers in
-    /// errors: `?` for a query, `/` for JSON.
+    /// Compiles the filter; `None` if there are no conditions. `place` prefixes field names in errors: `?` for a query,
+    /// `/` for JSON.
     ///
     /// # Errors
     /// 422 `validation-failed`; 503 `overloaded` if the filter does not fit in `memory`.

@@ -57,9 +57,10 @@ pub(super) struct Source {
     slots: Mutex<BTreeMap<Offset, Slot>>,
 }
 
-/// Reserves memory for an outgoing message. On HTTP/1 the first `UNCOUNTED_BYTES` are free, because the connection
-/// limit already bounds them; stalled clients therefore cannot block other clients' messages of the default size. On
-/// HTTP/2 every byte counts, because one connection has many streams.
+/// Reserves memory for a message to a subscriber.
+///
+/// On HTTP/1, the first `UNCOUNTED_BYTES` need no reservation, so small messages can be sent even if stalled clients
+/// hold all the memory. On HTTP/2 every byte is reserved, because one connection can have many streams.
 pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) -> Result<Permit, ApiError> {
     Ok(caller.limit(LimitKind::Messages).admit(if version < Version::HTTP_2 {
         bytes.saturating_sub(UNCOUNTED_BYTES)

@@ -175,7 +175,8 @@ impl Chunk {
         self.entries[..entry].last().map_or(0, |before| before.end)
     }
 
-    /// Advances a reader's offset past `entries`, and adds the filter's counts for that range to `tally`.
+    /// Moves a subscriber's offset, `next`, past the records at the indexes `entries`. Adds the number of records that
+    /// the filter evaluated in that range to `tally`.
     pub(super) fn advance(&self, entries: Range<usize>, next: &mut Offset, tally: &mut FilterCounts) {
         let before = self.entries[..entries.start].last().map(|entry| entry.tally).unwrap_or_default();
         let (offset, after) = match self.entries[entries.clone()].last() {
@@ -188,7 +189,8 @@ impl Chunk {
         tally.errors += after.errors - before.errors;
     }
 
-    /// Appends the records selected in `run`, at least one, to `out`, which grows by exactly `run.cost.bytes`.
+    /// Appends the encoded records that `run` selects to `out`. `run` must not be empty. Exactly `run.cost.bytes` bytes
+    /// are written.
     pub(super) fn write(&self, run: &Run, out: &mut Vec<u8>) {
         let encoded = &self.encoded[self.start_of(run.entries.start)..self.start_of(run.entries.end)];
         match (run.compressed, self.excerpt) {
@@ -311,14 +313,20 @@ mod tests {
             let selection = Selection { format, filter, only: None };
             let end = Offset::new(log.len() as u64).unwrap();
             let memory = Limit::new(LimitKind::Requests, usize::MAX);
-            let stored = batch(0, &records).into();
+            let stored = Bytes::from(batch(0, &records));
             let partition = PartitionIndex::new(0);
-            let offsets = Offset::ZERO..end;
-            let chunk = Chunk::encode(partition, Encoding::Unknown, stored, offsets, &selection, &memory).unwrap();
+            let encode = |from| {
+                Chunk::encode(partition, Encoding::Unknown, stored.clone(), from..end, &selection, &memory).unwrap()
+            };
+            let mut chunk = encode(Offset::ZERO);
             let mut next = Offset::ZERO;
             let mut tally = FilterCounts::default();
             let mut sent = Vec::new();
-            for (records, bytes) in rooms.into_iter().chain([(u64::MAX, u64::MAX)]) {
+            for (records, bytes) in rooms.into_iter().chain(vec![(u64::MAX, u64::MAX); log.len()]) {
+                // On a busy machine, filtering can end a chunk before the end of the log.
+                if next == chunk.next {
+                    chunk = encode(next);
+                }
                 let run = chunk.select(next, Credit { records, bytes }, &[]);
                 prop_assert!(run.cost.records <= records && run.cost.bytes <= bytes);
                 if !run.entries.is_empty() {

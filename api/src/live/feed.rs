@@ -197,8 +197,8 @@ impl Feed {
         if let Origin::Group(member) = &mut self.origin { Some(member) } else { None }
     }
 
-    /// Returns the cursor from which the client can resume after the last frame. `needs_ack` says whether a group
-    /// member must acknowledge it; see [`Member::cursor`].
+    /// Returns the cursor from which the client can resume after the last frame. `needs_ack` says whether the client,
+    /// if it is a group member, must send an `ack` for that frame; see [`Member::cursor`].
     pub(crate) fn cursor(&mut self, needs_ack: bool) -> String {
         match &mut self.origin {
             Origin::Group(member) => member.cursor(&self.reader, needs_ack),
@@ -296,7 +296,11 @@ impl Feed {
             }
         };
         if bytes.len() > self.framing.max_bytes {
-            let detail = format!("the member's assignment needs max_message_bytes >= {} in hello", bytes.len());
+            let detail = format!(
+                "the member's assignment does not fit in one message; reconnect with max_message_bytes >= {} in the \
+                 hello frame",
+                bytes.len()
+            );
             return Err(ApiError::invalid("", "too-many-partitions", detail));
         }
         Ok(Frame { bytes, cursor: String::new(), effect })

@@ -40,7 +40,8 @@ impl<T: Send + 'static> Job<T> {
     }
 }
 
-/// On an overload error, waits briefly and returns `None`, because a stream has no request that the client could retry.
+/// If `result` is an `overloaded` error, sleeps briefly and returns `None`, so that the subscription tries again
+/// instead of failing. Any other result is returned unchanged.
 pub(super) async fn pause_on_overload<T>(result: Result<Option<T>, ApiError>) -> Result<Option<T>, ApiError> {
     if result.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded) {
         tokio::time::sleep(OVERLOAD_PAUSE).await;

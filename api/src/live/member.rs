@@ -37,8 +37,8 @@ struct Acks {
     ids: Vec<u64>,
     cursor: GroupCursor,
     text: String,
-    /// True if only a transaction caused this commit. No `acked` frame is sent, as the transaction has its own
-    /// response.
+    /// Whether to send no `acked` frame for this offset commit. True if the commit results from a transaction, which
+    /// has its own response, rather than from a client's `ack` frame.
     is_silent: bool,
 }
 
@@ -47,8 +47,8 @@ pub(crate) struct Member {
     pub(crate) path: Arc<GroupMemberPath>,
     pub(crate) uncommitted: Uncommitted,
     subscription: GroupSubscription,
-    /// The cursor from the coordinator's last response, kept for its member epoch and pending partition revocation.
-    /// `None` until the member has its first assignment.
+    /// The cursor (the member's state token) from the group coordinator's last response. It holds the member epoch and
+    /// any pending partition revocation. `None` until the member has its first assignment.
     presented: Option<GroupCursor>,
     /// The last positions in revoked partitions. The `ack` that confirms the revocation also commits these positions.
     pub(super) revoked: Vec<LogPosition>,
@@ -56,7 +56,8 @@ pub(crate) struct Member {
     committing: Option<Acks>,
     waiting: Option<Acks>,
     events: VecDeque<MemberEvent>,
-    /// When the oldest unacknowledged frame was sent, or the time of the last `ack` if that is later.
+    /// The start of the current `max_poll_interval_ms` period: when the oldest unacknowledged frame was sent, or when
+    /// the client last sent `ack`, whichever is later.
     busy_since: Option<Instant>,
     /// The cursor of the last frame that needs an `ack`.
     last_sent: String,
@@ -122,8 +123,8 @@ impl Member {
     pub(crate) fn ack(&mut self, id: Option<u64>, text: String) -> Result<(), ApiError> {
         let cursor = self.path.read_cursor(&text)?;
         if self.uncommitted.is_passed(&cursor) {
-            let detail = "cannot ack past an uncommitted transaction; retry the transaction, or ack its cursor to \
-                          skip its records";
+            let detail = "cannot ack past records whose transaction has not committed; retry that transaction, or \
+                          skip its records by sending an ack with the transaction's own cursor";
             return Err(ApiError::new(ErrorCode::TransactionConflict, detail));
         }
 

@@ -11,13 +11,13 @@ use super::start::LogStart;
 pub(super) struct PartitionReader {
     pub(super) source: Arc<Source>,
     pub(super) next: Offset,
-    /// If compaction removes tombstones below this offset, the reader is not told of a gap, because it does not need
-    /// them.
+    /// The offset below which this reader needs no tombstones. If compaction removes an unread tombstone at or above
+    /// it, the reader has missed a deletion.
     pub(super) tombstone_horizon: Offset,
     /// The last stable offset when the reader started. The reader has caught up when it reaches this offset.
     pub(super) target: Offset,
-    /// Whether `target`, the offset to catch up to, is final. It is not while records above the high watermark may have
-    /// been acknowledged by an earlier leader.
+    /// Whether `target`, the offset to catch up to, is final. False while a new leader's high watermark may still lag
+    /// behind the records that the previous leader acknowledged.
     is_target_final: bool,
     /// The reader's previous position, if the log was truncated below it and the client has not been told yet.
     rewound_from: Option<LogPosition>,
@@ -27,7 +27,7 @@ pub(super) struct PartitionReader {
 }
 
 impl PartitionReader {
-    /// Creates a subscription's read state for one partition, marked as being in the reader's round-robin queue.
+    /// Creates a subscription's read state for one partition. The partition is marked as already queued for reading.
     pub(super) fn new(source: Arc<Source>, start: LogStart) -> Result<Self, Error> {
         let LogStart { log, next, tombstone_horizon, rewound_from, awaited } = start;
         let is_target_final = log.known_end().is_some();
@@ -35,8 +35,8 @@ impl PartitionReader {
         Ok(Self { source, next, tombstone_horizon, target, is_target_final, rewound_from, awaited, is_queued: true })
     }
 
-    /// The position for the cursor. After a log truncation it stays at the client's old position until the gap is
-    /// reported, so a client that reconnects in the meantime still learns of the gap.
+    /// The position from which the client would resume this partition. After a log truncation, this stays at the old
+    /// position until the client has been told, so that a client that reconnects still learns of the truncation.
     pub(super) fn position(&self) -> LogPosition {
         let current =
             || LogPosition { tombstone_horizon: self.tombstone_horizon, ..self.source.log.position(self.next) };
@@ -69,8 +69,11 @@ impl PartitionReader {
         self.is_target_final && self.next >= self.target && self.awaited.or(self.rewound_from).is_none()
     }
 
-    /// Detects and skips records lost to retention, truncation or compaction, and returns the gap to report. Removed
-    /// tombstones are reported only with `has_values`, which means that the client may hold the deleted values.
+    /// Checks whether retention, truncation or compaction has removed records that affect this reader. If so, returns
+    /// the gap to report to the client, and continues after it.
+    ///
+    /// `has_values` says whether the client may already have received records. If it has not, removed tombstones do not
+    /// matter and are not reported.
     pub(super) fn take_gap(&mut self, log_start: Offset, has_values: bool) -> Result<Option<Gap>, Error> {
         let log = &self.source.log;
         let gap = |from, to, reason| Gap { partition: log.id().clone(), from, to, reason };

@@ -60,7 +60,8 @@ pub(super) struct Delivery {
     pub(super) tally: Option<FilterCounts>,
 }
 
-/// Caches the check of a log's readable offsets, so that frames built for the same network write do not repeat it.
+/// Remembers which offsets of a log were last found to be readable. Frames that are sent in the same socket write reuse
+/// this result instead of querying the log again.
 #[derive(Default)]
 pub(crate) struct Round(Option<CheckedChunk>);
 
@@ -92,7 +93,7 @@ struct PendingProgress {
     timer: Pin<Box<Sleep>>,
 }
 
-/// The result of a background load for the current partition.
+/// The result of reading a partition's log in the background for a subscription.
 enum Loaded {
     Chunk(Arc<Chunk>),
     Index(LatestOffsets),
@@ -233,8 +234,8 @@ impl Reader {
         }
     }
 
-    /// Whether the partition's next offset is in the already verified range `checked`. Always false while the reader is
-    /// catching up, because `CaughtUp` may have to be sent first.
+    /// Whether the partition's next record is in `checked`, a range that is already known to be readable. Always false
+    /// until the reader has caught up, because the client may have to be sent `CaughtUp` before that record.
     fn goes_on_in(&self, part: usize, checked: &CheckedChunk) -> bool {
         let PartitionReader { source, next, .. } = &self.parts[part];
         self.behind.is_none() && Arc::ptr_eq(source, &checked.source) && checked.offsets.contains(next)
@@ -336,9 +337,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Prepares the next read of a subscription that starts with a snapshot (the latest record of each key). Returns
-    /// false if the partition's snapshot is complete, or if its next section must first be scanned for each key's
-    /// latest offset, which this starts in the background. Without a snapshot, returns true.
+    /// Returns whether the next record can be read now. This is always true except in the snapshot phase, in which a
+    /// subscription sends the latest record of each key.
+    ///
+    /// In that phase, returns false once the current partition is finished. Also returns false after starting a
+    /// background scan for the keys' latest offsets, which must complete first.
     fn prepare_snapshot(&mut self) -> bool {
         let Some(snapshot) = &mut self.snapshot else { return true };
         let part = &mut self.parts[snapshot.part];

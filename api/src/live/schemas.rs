@@ -54,13 +54,14 @@ pub struct OkFrame {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) sub: Option<u32>,
-    /// After `subscribe` and `seek`: the position at which the subscription starts.
+    /// The position at which the subscription starts. Present in the response to `subscribe` and `seek`.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cursor: Option<String>,
 }
 
-/// Records of one partition. With a filter, a frame without records reports progress.
+/// A message with records from one partition. A filtered subscription may get one without records, which only advances
+/// its position past the records that did not match.
 #[derive(Debug, ToSchema)]
 #[expect(dead_code, reason = "written by hand; the struct is its schema")]
 pub struct RecordsFrame {
@@ -77,7 +78,7 @@ pub struct RecordsFrame {
     /// The offset after the records.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The partition's high watermark or, while a transaction is open, the transaction's first offset.
+    /// The partition's last stable offset. It equals the high watermark unless a transaction is open.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
     /// The cursor for resuming after this frame.
@@ -138,10 +139,10 @@ pub struct GapFrame {
     /// The offset at which the subscription continues.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) to: u64,
-    /// `retention`: retention or a trim deleted the records between `from` and `to` before they were read.
-    /// `truncation`: the log lost records that were already sent, so `to` is below `from` and new records reuse those
-    /// offsets. `compaction`: tombstones after `from` were removed before they were read, and `to` equals `from`. Later
-    /// versions may add reasons.
+    /// The cause of the gap. `retention`: retention or a trim deleted the records between `from` and `to` before they
+    /// were read. `truncation`: the log lost records that were already sent, so `to` is below `from` and new records
+    /// reuse those offsets. `compaction`: tombstones after `from` were removed before they were read, and `to` equals
+    /// `from`. Later versions may add reasons.
     #[schema(value_type = String)]
     pub(crate) reason: &'static str,
     /// The cursor for resuming after this frame.
@@ -202,7 +203,8 @@ pub struct ProducedFrame {
     /// The `id` of the request.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) id: u64,
-    /// One result for each record, in the order of the request. For stored batches: the first and the last record.
+    /// One result for each record, in the order of the request. If the client sent binary record batches, only the
+    /// first and the last record have a result.
     pub(crate) results: Vec<ProduceResult>,
     /// `true` if the results continue in the next frame, because they do not fit into one message.
     #[schema(nullable = false)]
@@ -270,7 +272,7 @@ pub struct ReconnectFrame {
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "token_expiring")]
 pub struct TokenExpiringFrame {
-    /// The time until the credential expires, in ms: one minute, or half of the time that the credential had left when
-    /// it was presented, whichever is shorter.
+    /// The time until the credential expires, in ms. This is normally one minute. If the credential had less than two
+    /// minutes left when the client presented it, it is half of that time.
     pub(crate) in_ms: u32,
 }

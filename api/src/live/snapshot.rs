@@ -23,7 +23,8 @@ pub(super) struct Snapshot {
 pub(super) struct Window {
     pub(super) latest: Arc<LatestOffsets>,
     pub(super) source: Arc<Source>,
-    /// How many of the offsets in `latest` were found in the log so far. Used to detect concurrent compaction.
+    /// How many of the records listed in `latest` have been read so far. If some are still missing at the end,
+    /// compaction has removed them in the meantime.
     pub(super) found: u64,
 }
 

@@ -63,8 +63,8 @@ pub(crate) struct LiveOffset {
 pub(super) struct LogStart {
     pub(super) log: LogHandle,
     pub(super) next: Offset,
-    /// If compaction removes tombstones below this offset, the reader is not told of a gap, because it does not need
-    /// them.
+    /// The offset below which this reader needs no tombstones. If compaction removes an unread tombstone at or above
+    /// it, the reader has missed a deletion.
     pub(super) tombstone_horizon: Offset,
     /// The reader's previous position, if the log has since been truncated below it.
     pub(super) rewound_from: Option<LogPosition>,
@@ -92,8 +92,9 @@ impl LogStart {
         Ok(Self { rewound_from, tombstone_horizon: position.tombstone_horizon, ..Self::at(log, next) })
     }
 
-    /// Opens a partition for a subscription. With `may_await`, a leaderless partition is opened too, unless `from` is a
-    /// timestamp or a number of records before the end, which cannot be resolved without the log.
+    /// Opens a partition for a subscription. With `may_await`, a partition without a leader is not an error: the
+    /// subscription waits for a leader. A start by timestamp or by distance from the end cannot wait, because it must
+    /// be looked up in the log now.
     async fn open(
         gateway: &Gateway,
         topic: &Topic,
@@ -158,7 +159,8 @@ pub(crate) fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Resul
 }
 
 impl LiveStart {
-    /// The position that applies to all partitions, if one is given. Fails if more than one field is given.
+    /// Returns the start position given by `at`, `offset`, `timestamp` or `tail`, if any. Fails if the request
+    /// specifies more than one start.
     fn plain_position(&self) -> Result<Option<StartPosition>, ApiError> {
         let at =
             self.at.map(|at| if at == NamedStart::Latest { StartPosition::Latest } else { StartPosition::Earliest });

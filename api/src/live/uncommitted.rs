@@ -24,8 +24,9 @@ pub(crate) struct Uncommitted {
 }
 
 impl Uncommitted {
-    /// Whether committing offsets from `from` onwards would skip records of an uncommitted transaction. `step_of` is
-    /// the multi-request transaction that the request belongs to, if any, whose own requests are already ordered.
+    /// Whether a transaction that starts consuming at `from` would skip records that an earlier, uncommitted
+    /// transaction consumed. Always false if `step_of` is that earlier transaction, because the request then continues
+    /// it.
     pub(crate) fn is_skipped(&self, from: &GroupCursor, step_of: Option<TransactionId>) -> bool {
         let continues = step_of.is_some() && step_of == self.transaction;
         !continues && self.span.as_ref().is_some_and(|span| !span.from.covers(from))

@@ -54,8 +54,8 @@ impl RequestAccess {
         self.rule.audit.is_some()
     }
 
-    /// Returns the `Gateway` through which the handler acts as the caller. For an audited request, it stores the audit
-    /// event together with any change to the accounts.
+    /// Returns the `Gateway` through which the handler acts as the caller. If an audited request changes users, tokens
+    /// or ACLs, that gateway stores the audit event together with the change.
     pub(super) fn gateway(&mut self, operation: &str, uri: &Uri, request_id: &HeaderValue) -> Option<Gateway> {
         let caller = self.caller.clone()?;
         let Some(kind) = self.rule.audit else { return Some(caller) };
@@ -165,8 +165,8 @@ impl AccessControl {
         Ok(())
     }
 
-    /// Returns the request's credential. A cookie, `Basic` password or certificate, which browsers attach
-    /// automatically, is rejected if the request comes from another site's page whose origin is not in
+    /// Returns the request's credential. Browsers attach cookies, `Basic` passwords and certificates automatically. To
+    /// prevent cross-site request forgery, a web page may use these only if it is the node's own or its origin is in
     /// `auth.cookie.origins`.
     fn credential<'r>(&self, access: &'r RequestAccess, head: Head<'r>) -> Result<HttpCredential<'r>, ApiError> {
         let credential = HttpCredential::of(head.headers, &self.config.cookie_name, access.client.subject.as_deref())?;
@@ -175,7 +175,8 @@ impl AccessControl {
             && !self.pages.is_from_own_page(head.uri, head.headers, access.client.is_tls)
         {
             self.pages.log_refused_origin(head.headers, "auth.cookie.origins");
-            let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists the origins that may use other credentials";
+            let detail = "web pages of this origin need a bearer token; to let them use cookies or other browser \
+                          credentials, add the origin to `auth.cookie.origins`";
             return Err(ApiError::new(ErrorCode::OriginNotAllowed, detail));
         }
         Ok(credential)
@@ -187,8 +188,9 @@ impl AccessControl {
         access.client.recall(credential.key(), now).filter(|known| known.check_credential().is_ok())
     }
 
-    /// Authenticates the caller. Returns `None` instead of an error for `/readyz`, which needs no credential, and for a
-    /// WebSocket handshake without an explicit credential, because the client can still send a token in `hello`.
+    /// Authenticates the caller. Two kinds of request may continue unauthenticated, and get `None` instead of an error.
+    /// One is `/readyz`. The other is a WebSocket handshake without a token or password, because the client can still
+    /// send a token in its first frame.
     async fn identify(
         &self,
         access: &RequestAccess,

@@ -186,8 +186,8 @@ fn is_health_check(request: &Request) -> bool {
         && matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
 }
 
-/// Whether the request has exactly one `Host`, which is loopback, no host in the target, and no `Origin`. Nearly all
-/// requests on loopback are like this. The complete check has the same result and takes twenty times as long.
+/// A fast path for the host check: whether the request has a single, loopback `Host` header, no host in its URL, and no
+/// `Origin`. Such a request always passes the full check, which takes twenty times as long.
 fn is_plain_loopback_request(request: &Request) -> bool {
     let mut hosts = request.headers().get_all(HOST).iter();
     let is_loopback = hosts.next().is_some_and(|host| is_plainly_loopback(host.as_bytes())) && hosts.next().is_none();

@@ -13,8 +13,8 @@ const OPEN_PATHS: [&str; 6] = ["/", "/livez", "/readyz", "/metrics", "/v1/cluste
 /// The path prefixes of the console and the documentation, which are served even if the node's lease has expired.
 const OPEN_PREFIXES: [&str; 5] = ["/console", "/docs", "/openapi", "/asyncapi", "/tidegate.js"];
 
-/// Whether the request requires a valid node lease, the metadata quorum's time-limited permission to serve clients. It
-/// does unless its path is in `OPEN_PATHS` or `OPEN_PREFIXES`, or the node is shutting down.
+/// Whether the request requires a valid node lease, the metadata quorum's time-limited permission to serve clients. The
+/// paths in `OPEN_PATHS` and `OPEN_PREFIXES` need none. During shutdown, no request does.
 pub(super) fn needs_lease(request: &Request, gateway: &Gateway) -> bool {
     let path = request.uri().path();
     let is_open = OPEN_PATHS.contains(&path) || OPEN_PREFIXES.iter().any(|prefix| path.starts_with(prefix));

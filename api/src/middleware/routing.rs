@@ -80,7 +80,7 @@ impl RoutingHeaders {
     }
 }
 
-/// Adds the metadata version to a response, except on a single node.
+/// Adds the `Metadata-Version` header to a response. A single-node cluster omits the header.
 pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
     if let Some(version) = state.started().and_then(Gateway::shared_version) {
         headers.insert(METADATA_VERSION, version.into());

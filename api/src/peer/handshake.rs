@@ -15,8 +15,8 @@ pub(super) const HELLO: &str = "/peer/hello";
 pub(super) const PROOF: &str = "/peer/proof";
 pub(super) const CALL: &str = "/peer/call";
 
-/// The `Host` of all peer requests. No web page can have this name, so no page can make a browser send requests to a
-/// peer listener on loopback.
+/// The `Host` header of all requests between nodes. No web site can have this name, so requiring it keeps web pages
+/// from reaching a peer listener on loopback through a browser.
 pub(super) const HOST: &str = "peer.tidegate.invalid";
 
 /// The header with the inter-node protocol versions that a node supports, as `min-max`.
@@ -30,7 +30,8 @@ pub(super) const PROOF_HEADER: HeaderName = HeaderName::from_static("tidegate-pr
 /// The inter-node protocol versions that this build supports.
 pub(super) const VERSIONS: Versions = Versions { min: message::VERSION, max: message::VERSION };
 
-/// The maximum message size in bytes: enough for the batches of a replication exchange plus one maximum-size batch.
+/// The maximum size of a message between nodes, in bytes. It leaves room for a full replication message plus one batch
+/// of the maximum size.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// The flow control window of HTTP/2, in bytes.
@@ -92,7 +93,7 @@ fn proved(side: Side, nonces: &Nonces) -> Vec<u8> {
     [side, nonces.as_flattened()].concat()
 }
 
-/// Generates a nonce, and the headers that carry it in a hello request or response.
+/// Generates a nonce, and the headers that carry it in the first message of the handshake between nodes.
 pub(super) fn hello() -> (Nonce, HeaderMap) {
     let nonce = uuid::Uuid::new_v4().into_bytes();
     (nonce, HeaderMap::from_iter([(VERSIONS_HEADER, visible(VERSIONS.to_string())), (NONCE_HEADER, encoded(&nonce))]))

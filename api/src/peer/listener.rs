@@ -161,7 +161,8 @@ impl Connection {
         };
         if VERSIONS.highest_common(versions).is_none() {
             let detail = format!(
-                "the caller has the message versions {versions} and the called node {VERSIONS}; upgrade the older one"
+                "the nodes have no protocol version in common: the caller has the message versions {versions} and \
+                 the called node {VERSIONS}; upgrade the older one"
             );
             return refuse(StatusCode::CONFLICT, &detail);
         }

@@ -41,8 +41,8 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 const CONNECTING_MAX: usize = 8;
 /// The maximum number of concurrent DNS lookups for one address.
 const LOOKUPS_MAX: usize = 2;
-/// The timeout for obtaining the HTTP/2 connection that forwards client requests to a node. It expires before an
-/// unresponsive node is fenced, so the caller knows that its request was never sent.
+/// The timeout for connecting to a node in order to forward a client's request. It is shorter than the time needed to
+/// fence an unresponsive node, so the request fails while it is still known not to have been sent.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
@@ -181,8 +181,8 @@ impl HttpTransport {
         Ok(connection)
     }
 
-    /// Makes a connection. If the caller stops waiting, the connection goes to the pool: on a slow network, a handshake
-    /// can take longer than the timeout of a call.
+    /// Opens a connection to another node. If the request that needs it times out first, connecting continues and the
+    /// connection goes to the pool. On a slow network, a later request can then use it.
     async fn connect(&self, pool: &Arc<Pool>, to: Target<'_>) -> Result<Connection, Failed> {
         let mut permit = Permits::default();
         permit.wait(&pool.connecting, 1, Instant::now() + HANDSHAKE_TIMEOUT).await.map_err(|_| late())?;

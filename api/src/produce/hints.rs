@@ -15,7 +15,7 @@ use ErrorCode::{
     MethodNotAllowed as NoMethod, RouteNotFound as NoPath, TopicNotFound as NoTopic, UnsupportedMediaType as WrongType,
 };
 
-/// Hints quote parts of the path, so a path longer than this gets no hint.
+/// The longest URL path for which an error message gets a usage hint. It is limited because hints quote the path.
 const PATH_BYTES_MAX: usize = 300;
 /// The wildcard that matches any HTTP method in the table of hints.
 const ANY: &str = "*";
@@ -163,7 +163,7 @@ enum Shape {
     Text,
 }
 
-/// Hints for a body that should be `{"records":[…]}`.
+/// Hints to add to the error message when a produce request's body is not `{"records":[…]}`.
 const BODIES: &[(Shape, &str)] = &[
     (Shape::Nothing, r#"the body is empty, and should be {"records":[…]}"#),
     (Shape::Record, r#"wrap it: {"records":[…]}"#),
@@ -177,7 +177,7 @@ const BODIES: &[(Shape, &str)] = &[
     (Shape::Text, r#"wrap it: {"records":[{"text":"…"}]}; or send it as it is to POST /v1/topics/{topic}/raw"#),
 ];
 
-/// Hints for a line that should be a record.
+/// Hints to add to the error message when a line of a streamed produce request is not a JSON record.
 const LINES: &[(Shape, &str)] = &[
     (Shape::Envelope, r#"each line is one record; {"records":[…]} goes to POST /v1/topics/{topic}/records"#),
     (Shape::List, "each line is one record, without a list around them"),
@@ -191,7 +191,7 @@ const LINES: &[(Shape, &str)] = &[
 const LINES_OF_TEXT: &str =
     "lines of text are sent with the header Content-Type: text/plain, and without key and timestamp";
 
-/// Hints for a line that should be a JSON value.
+/// Hints to add to the error message when a line of a streamed produce request is not a JSON value.
 const VALUES: &[(Shape, &str)] = &[
     (Shape::Objects, "put each value on its own line; curl keeps line breaks with --data-binary, not with -d"),
     (Shape::Unquoted, "the shell removed the quotes: put single quotes around the body"),

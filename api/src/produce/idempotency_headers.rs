@@ -89,7 +89,7 @@ pub(crate) struct ProducerHeaders {
 pub(crate) enum RequestTarget {
     Topic,
     Partition,
-    /// A partition that receives stored batches, which can carry their own producer id.
+    /// One partition, to which the client sends binary record batches. The batches can carry their own producer id.
     Batches,
 }
 
@@ -181,7 +181,7 @@ pub(crate) fn frame_identity(
     }
 }
 
-/// Parses the producer headers. `name` is one that the request has, and is used in errors.
+/// Parses `Producer-Id`, `Producer-Epoch` and `Producer-Seq`. Errors refer to the header `name`, which must be present.
 fn read_sequence(headers: &HeaderMap, target: RequestTarget, name: &HeaderName) -> Result<RequestIdentity, ApiError> {
     match target {
         RequestTarget::Topic => {
@@ -232,7 +232,8 @@ pub(crate) struct IdempotencyHeaders {
 }
 
 impl IdempotencyHeaders {
-    /// The headers for a transaction, which is deduplicated as a whole, like a write to one partition.
+    /// Creates the idempotency response headers for a transaction. `is_replay` says whether the request was a retry of
+    /// a transaction that had already committed.
     pub(crate) fn of_transaction(key_window_ms: Option<i64>, is_replay: bool) -> Self {
         Self { key_window_ms, partitions: 1, duplicates: is_replay.into(), next_sequence: None }
     }

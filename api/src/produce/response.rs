@@ -53,8 +53,8 @@ pub(crate) struct StreamResponse {
     pub(crate) last: Vec<LastOffset>,
 }
 
-/// The durability to report: the weakest among the partitions, and no more than `acks` waited for. It comes from the
-/// append receipts, because the topic's configuration may have changed since.
+/// The durability to report in a produce response: the weakest among the written partitions, capped at the level that
+/// `acks` waited for. It reflects the topic's configuration at the time of the write.
 pub(crate) fn durability(acks: Acks, produced: &Produced) -> &'static str {
     let is_replicated = |receipt: &AppendReceipt| receipt.durability == Durability::Replicated;
     match acks {

@@ -126,7 +126,7 @@ pub(crate) fn utf8(body: &[u8]) -> Result<&str, ApiError> {
     })
 }
 
-/// How the batches of a request are written.
+/// Whether the record batches in a produce request keep their producer ids or their offsets.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum BatchKind {
     Own { keeps_producers: bool },

@@ -172,15 +172,16 @@ pub(crate) fn committed(done: &CommittedTransaction) -> TransactionCommitted {
     }
 }
 
-/// Whether the caller aborted the transaction as an administrator, which is audited. `reason` alone is not enough,
-/// because the owner sees the same reason if an administrator aborted the transaction first.
+/// Whether an abort request must be audited, because the caller aborted the transaction as an administrator. The
+/// caller's permission is checked too, because an owner who aborts after an administrator gets the same `reason`.
 pub(crate) fn is_audited_abort(caller: &Gateway, reason: AbortReason) -> bool {
     reason == AbortReason::Administrator && caller.authorize(Operation::Alter, Resource::CLUSTER).is_ok()
 }
 
 fn read_group(given: TransactionGroup) -> Result<GroupProgress, ApiError> {
     if given.sub.is_some() {
-        let detail = "sub must name a member that joined on this socket, and cannot be combined with id or member_id";
+        let detail = "the field sub is valid only on a WebSocket, where it must be the subscription id of a group \
+                      member; use either sub, or id and member_id";
         return Err(ApiError::invalid("/sub", "not-a-member", detail));
     }
     let id = given.id.ok_or_else(|| ApiError::invalid("/id", "required", "the field 'id' is required"))?;

@@ -32,7 +32,7 @@ pub(super) enum Denied {
     Private,
     #[error("its address is public, so it needs https")]
     NeedsTls,
-    #[error("it is a listener of the cluster itself")]
+    #[error("its address is a listener of the cluster itself, to which a queue may not push")]
     OwnListener,
 }
 

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use super::endpoint::{HttpClient, IDLE_TIMEOUT};
 
-/// How long a queue waits for a connection before it checks for records again.
+/// How long a queue waits for the connection limit to allow a connection to its webhook. After that, it checks again
+/// whether it has records to send.
 const PERMIT_WAIT: Duration = Duration::from_mins(15);
 /// How long a push queue may keep a new connection unused while it fetches the record to send on it.
 const FIRST_USE_GRACE: Duration = Duration::from_secs(30);
@@ -27,8 +28,8 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct Connections {
     of_owner: Limit,
-    /// This queue's part of its owner's connection limit, so that a hanging endpoint leaves connections for the same
-    /// user's other queues.
+    /// The limit on this queue's webhook connections. It is a part of the owning user's limit, so that one hanging
+    /// endpoint cannot take the connections of the user's other queues.
     sub_limit: Limit,
     /// The idle connections with the time each became idle, oldest first.
     idle: Vec<(Connection, Instant)>,
@@ -59,8 +60,8 @@ impl Connections {
         })
     }
 
-    /// Keeps a connection for the next push request. A used connection is closed instead if this queue is over its
-    /// connection limit, or if the owning user's limit is exhausted and another queue is waiting for it.
+    /// Returns a webhook connection to the idle pool. A connection that has been used is closed instead if connections
+    /// are scarce: this queue is over its limit, or another queue is waiting for one.
     pub(super) fn put_back(&mut self, connection: Connection, now: Instant) {
         if connection.client.is_none() || !self.is_contended() {
             self.idle.push((connection, now));

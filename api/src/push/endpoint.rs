@@ -98,8 +98,9 @@ impl AddressGuard {
         if found.is_empty() { Err(refusal.into()) } else { Ok(found) }
     }
 
-    /// Rejects disallowed addresses and the cluster's own listeners. A node may listen on every address of its machine,
-    /// so an address that can be bound locally counts as the node's own.
+    /// Checks that a queue may send webhook requests to `address`. The address must be allowed by the configuration,
+    /// and must not be one of the cluster's own listeners. Every address of this machine counts as the node's own,
+    /// because the node may listen on all of them.
     fn check(&self, address: IpAddr, own: &[IpAddr]) -> Result<(), Denied> {
         self.allowed.check(address, self.url.scheme() == "https")?;
         let address = destination(address);
@@ -177,7 +178,7 @@ impl Endpoint {
         Ok(HttpClient { guard: Arc::clone(&self.guard), http: http.build()? })
     }
 
-    /// Sends a message without retrying. Only the response's status and two of its headers are used.
+    /// Sends one webhook request to the endpoint, without retrying.
     pub(super) async fn send(
         &self,
         client: &mut Option<HttpClient>,

@@ -85,8 +85,8 @@ pub(super) struct FlowControl {
 
 #[derive(Debug, Clone, Copy)]
 struct RetryState {
-    /// The endpoint's success count when this record last failed. If the count has grown by the next failure, the
-    /// record is at fault rather than the endpoint.
+    /// How many requests to the webhook endpoint had succeeded when this record last failed. If more have succeeded by
+    /// its next failure, the endpoint works and the record is the problem.
     successes: u64,
     since: Instant,
     pause: Duration,
@@ -115,9 +115,11 @@ impl FlowControl {
         self.not_before > now + PAUSE_MAX
     }
 
-    /// How many records to fetch as candidates for the open circuit breaker's next trial request. The queue delivers
-    /// previously failed records first, and the endpoint may be rejecting only those. The count is therefore their
-    /// number plus one, up to `PROBE_CHOICE_MAX`, to include an untried record. `None` if the breaker is closed.
+    /// How many records to fetch in order to choose one for the circuit breaker's next trial request; `None` if the
+    /// breaker is closed.
+    ///
+    /// The trial should use an untried record, because the endpoint may reject only certain records. The queue returns
+    /// failed records first, so this is the number of failed records plus one, up to `PROBE_CHOICE_MAX`.
     pub(super) fn probe_choice(&self) -> Option<usize> {
         self.probe_pause.map(|_| PROBE_CHOICE_MAX.min(self.waiting.len() + 1))
     }
@@ -136,7 +138,8 @@ impl FlowControl {
         self.under_way += 1;
     }
 
-    /// Records the response to a request for the records `ids`, and returns an acknowledgement type for each record.
+    /// Updates the flow control state with the webhook's response for the records `ids`. Returns how to acknowledge
+    /// each record to the queue.
     pub(super) fn end(&mut self, ids: &[&str], response: Answer, now: Instant) -> Vec<AckType> {
         self.under_way -= 1;
         let ack_type = match response {

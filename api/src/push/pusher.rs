@@ -27,7 +27,8 @@ use crate::state::ApiState;
 const LEASE_MARGIN_MS: u32 = 5_000;
 const RECEIVE_WAIT: Duration = Duration::from_secs(20);
 const ATTEMPTS_KEPT: usize = 100;
-/// The interval between status reports and between checks of the cluster's configs. Also the pause after an error.
+/// How often a queue's webhook sender reports its status and checks for config changes. It also pauses this long after
+/// an error.
 const TICK: Duration = Duration::from_millis(500);
 /// The maximum total size of the candidate records for a trial request while the circuit breaker is open.
 const PROBE_CHOICE_BYTES: usize = 16 << 20;
@@ -60,7 +61,7 @@ pub(super) struct Pusher {
     stall: StallReport,
 }
 
-/// A queue's pending wait for the connection limit to allow it a connection.
+/// The state of a queue that is waiting to open a webhook connection, because the connection limit is reached.
 struct ConnectionWait {
     connection: BoxFuture<'static, Result<Connection, Error>>,
     since: Instant,
@@ -148,8 +149,8 @@ impl Pusher {
         self.quota.allows(self.runner.charge(Direction::Out, 0), now)
     }
 
-    /// Leases records from the queue for up to `room` push requests. With batching, each request's records are leased
-    /// separately, because the records of a failed batch are retried separately.
+    /// Fetches records from the queue for up to `room` webhook requests. If a request can carry several records, each
+    /// request gets its own lease.
     fn receive(&self, room: u32) -> Option<BoxFuture<'static, Result<Received, Error>>> {
         let is_batched = self.push.max_records > 1;
         let mut request = ReceiveRequest {

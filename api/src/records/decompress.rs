@@ -45,7 +45,7 @@ impl DecompressError {
             Self::Overloaded(error) => return error.into(),
             Self::Filter(TooExpensive(offset)) => {
                 let detail = format!(
-                    "partition {partition}: the filter needs too many steps or bytes for the record at offset \
+                    "partition {partition}: evaluating the filter is too expensive for the record at offset \
                      {offset}; simplify the filter expression"
                 );
                 return ApiError::new(ErrorCode::FilterTooExpensive, detail)

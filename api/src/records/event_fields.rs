@@ -40,7 +40,8 @@ impl Pointer {
     }
 }
 
-/// How to complete a record from a bare value: the pointers to its key and timestamp, and headers for all records.
+/// The options that turn a plain value from a request body into a record: JSON pointers to the key and timestamp inside
+/// the value, and the headers to add.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct EventFields {
     key: Option<Pointer>,
@@ -48,7 +49,8 @@ pub(crate) struct EventFields {
     headers: Vec<(String, Vec<u8>)>,
 }
 
-/// The remaining pointer segments to the key and to the timestamp; `None` if the field is not inside the current value.
+/// The JSON paths from the value being scanned to the key field and to the timestamp field. A path is `None` if its
+/// field is not inside this value.
 type Steps<'p> = [Option<&'p [String]>; 2];
 /// The raw JSON of the key field and of the timestamp field, where they were found in a value.
 type Found<'a> = [Option<&'a str>; 2];
@@ -79,8 +81,8 @@ impl EventFields {
         self.key.is_none() && self.timestamp.is_none()
     }
 
-    /// The key and timestamp JSON pointers, which a retry with the same `Idempotency-Key` must match. Headers are
-    /// excluded, because a redelivered webhook has different ones.
+    /// Returns the key and timestamp JSON pointers, for checking that a retry with the same `Idempotency-Key` is the
+    /// same request. Record headers are not compared, because they change when a webhook is redelivered.
     pub(crate) fn content(&self) -> [&[u8]; 2] {
         [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map_or(&b""[..], |pointer| pointer.text.as_bytes()))
     }
@@ -117,7 +119,7 @@ impl EventFields {
 fn plain(json: &str) -> Result<Option<Cow<'_, str>>, &'static str> {
     match json.as_bytes().first() {
         Some(b'"') => Scanner::new(json, 0).string("").map(Some).map_err(|error| error.reason()),
-        Some(b'{' | b'[') => Err("a string or a number is expected here"),
+        Some(b'{' | b'[') => Err("a string or a number is expected here, not a JSON object or array"),
         _ => Ok(Some(Cow::Borrowed(json)).filter(|json| json != "null")),
     }
 }
@@ -164,7 +166,8 @@ fn scan_array<'a>(scanner: &mut Scanner<'a>, steps: Steps<'_>, found: &mut Found
     Ok(())
 }
 
-/// Skips one member of an object or array. `is_next` tests whether a pointer segment selects that member.
+/// Scans one member of a JSON object or array for the key and timestamp fields. `is_next` tests whether a segment of a
+/// JSON pointer names this member.
 fn scan_part<'a>(
     scanner: &mut Scanner<'a>,
     steps: Steps<'_>,

@@ -25,7 +25,10 @@ impl KeptHeaders {
         for name in names.into_iter().flat_map(|names| names.split(',')) {
             let name = HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_| malformed())?;
             if [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(&name) {
-                let detail = format!("'{name}' contains credentials, which every reader of the topic would see");
+                let detail = format!(
+                    "the HTTP header '{name}' cannot be stored in records: it contains credentials, which every \
+                     reader of the topic would see"
+                );
                 return Err(ApiError::invalid("?keep_headers", "credentials", detail));
             }
             if kept.len() == NAMES_MAX {

@@ -13,7 +13,8 @@ use super::json_scanner::{ScanError, Scanner};
 use super::read_error::{ReadError, UnknownFields};
 use super::read_json::{FIELD_REPEATED, read_envelope, read_headers};
 
-/// The top-level fields of a Kafka REST proxy request. As in the proxy, JSON and binary records ignore the schemas.
+/// The top-level fields of a Kafka REST proxy request. The schema fields are accepted but ignored, as the proxy does
+/// for JSON and binary records.
 const ENVELOPE_FIELDS: &[&str] = &["records", "key_schema", "key_schema_id", "value_schema", "value_schema_id"];
 const FIELDS: &[&str] = &["key", "value", "partition", "timestamp", "headers"];
 const HEADER_FIELDS: &[&str] = &["key", "value"];

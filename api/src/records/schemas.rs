@@ -73,11 +73,11 @@ pub(crate) struct ProduceRecord {
     /// as the header `tg-deliver-at`. Readers other than queues see the record immediately.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     delay_ms: Option<i64>,
-    /// An alternative to `delay_ms`: the time at which the record is due, in ms since 1970-01-01 UTC.
+    /// An alternative to `delay_ms`: the earliest time at which queues deliver the record, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     deliver_at: Option<i64>,
-    /// How long after its due time queues may still deliver the record, in ms. It is stored as the header
-    /// `tg-expires-at`.
+    /// The record's time to live in queues, in ms, counted from when it becomes due for delivery. It is stored as the
+    /// header `tg-expires-at`.
     #[schema(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     ttl_ms: Option<i64>,
     /// The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default
@@ -103,15 +103,16 @@ pub(crate) struct FetchResponse {
     /// The high watermark: records below it are acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     high_watermark: u64,
-    /// The last stable offset, below which no transaction is open. A `read_committed` fetch ends here. Absent while the
-    /// leader does not know where the partition ends; `high_watermark` is then only a lower bound.
+    /// The last stable offset, below which no transaction is open. A `read_committed` fetch ends here. Absent while a
+    /// new leader's high watermark may still lag behind the acknowledged records; `high_watermark` is then only a lower
+    /// bound.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     last_stable_offset: Option<u64>,
     /// The partition's earliest offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     log_start_offset: u64,
-    /// Whether all readable records are below `next_offset`. It stays false while the leader does not know the end
-    /// of the partition.
+    /// Whether the client has now read all readable records. Always false while a new leader's high watermark may still
+    /// lag behind the acknowledged records.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,

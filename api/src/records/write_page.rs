@@ -35,8 +35,8 @@ impl PageLimits {
         if self.filter.is_some() { self.max_bytes.max(SCAN_BYTES) } else { self.max_bytes }
     }
 
-    /// Classifies the CPU cost of building a fetch response: heavy if the filter has an expression or a text search, or
-    /// else `reading`, the cost of reading the batches.
+    /// Estimates the CPU cost of building a fetch response. A filter with an expression or a text search makes it
+    /// heavy. Without one, the result is `reading`, the cost of reading the batches.
     pub(crate) fn work(&self, reading: Work) -> Work {
         if self.filter.as_deref().is_some_and(Filter::is_expensive) { Work::Heavy } else { reading }
     }

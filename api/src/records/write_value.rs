@@ -85,8 +85,9 @@ fn put_key(headers: &mut HeaderMap, key: &[u8]) {
     };
 }
 
-/// The record's `content-type` header if it is a valid media type, otherwise the default type for its encoding. `None`
-/// for a CloudEvent without a data type, because readers would take any type as one of the event's attributes.
+/// The `Content-Type` with which to return a record's value. This is the record's `content-type` header if it is valid,
+/// or else the default for the value's encoding. A CloudEvent gets no default, because clients would mistake it for an
+/// attribute of the event.
 fn content_type(found: &FoundRecord) -> Option<HeaderValue> {
     let stated = found.content_type.as_deref().filter(|stated| is_media_type(stated));
     if let Some(stated) = stated.and_then(|stated| HeaderValue::from_bytes(stated).ok()) {
@@ -137,7 +138,8 @@ pub(crate) struct FoundRecord {
 }
 
 impl FoundRecord {
-    /// Applies the topic's default `value.encoding`, such as JSON, to a value that has no encoding and is valid in it.
+    /// If the value was stored without an encoding, assumes the topic's `value.encoding`, such as JSON. A value that is
+    /// not valid in that encoding is left as it is.
     pub(crate) fn assuming(self, of_topic: Encoding, json_depth: usize) -> Self {
         let text = || std::str::from_utf8(self.value.as_deref()?).ok();
         let encoding = match (self.encoding, of_topic) {

@@ -23,9 +23,9 @@ use super::upload::{BodyLimits, BodyMemory, SMALL_START_BYTES, Upload};
 use crate::error::ApiError;
 use crate::state::ApiState;
 
-/// The longest incomplete line after which a streaming client may pause indefinitely. It is allowed because programs
-/// write to pipes in blocks of up to this size, which seldom end at a line break. The rest of a longer line must arrive
-/// within [`Limits::body_idle_timeout_ms`].
+/// A streaming client may pause indefinitely in the middle of a line if it has sent at most this many bytes of the
+/// line. Such pauses are normal, because programs write to pipes in blocks rather than in lines. The rest of a longer
+/// line must arrive within [`Limits::body_idle_timeout_ms`].
 const PAUSED_BYTES_MAX: usize = SMALL_START_BYTES;
 
 /// How a streamed request body is split into groups of lines, each of which is processed as a unit.

@@ -44,9 +44,9 @@ pub fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'static, pe
     response
 }
 
-/// Reserves memory for a large response body, unless the handler already has. If the response memory is full but the
-/// client must learn the request's outcome (`is_refusable` is false), the body is charged to the caller's limit for
-/// request bodies instead.
+/// Reserves memory for a large response body, unless the handler already has. `is_refusable` is false if the response
+/// must be sent because the client needs the request's outcome. If such a response does not fit, it is charged to the
+/// caller's limit for request bodies instead.
 ///
 /// # Errors
 /// [`Error::Overloaded`] if it does not fit and `is_refusable`.

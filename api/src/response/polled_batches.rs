@@ -63,8 +63,9 @@ struct Object<'f, E> {
     end: E,
 }
 
-/// Selects whole batches with at most `max_records` records in total. Returns `None` if that selects no record, if a
-/// partition's first batch alone exceeds the limit, or if a batch cannot be parsed.
+/// Selects whole record batches for a poll response, with at most `max_records` records in total. Returns `None` if the
+/// response must be JSON instead: there are no records, a partition's first batch exceeds `max_records`, or a batch
+/// cannot be parsed.
 pub(crate) fn take(fetched: &[Fetched], max_records: u64) -> Option<Vec<TakenBatches<'_>>> {
     let mut left = max_records;
     let mut all = Vec::with_capacity(fetched.len());

@@ -52,8 +52,8 @@ pub(crate) fn response(headers: HeaderMap, ranges: FileRanges, in_flight: &Limit
     Ok(response)
 }
 
-/// Takes the file ranges from a response built by this module, provided that no middleware has read, replaced or
-/// encoded the body, or changed its length.
+/// Takes the log file ranges that make up a response's body, so that they can be sent with `sendfile`. Returns `None`
+/// if the body is not made of files, or if middleware has read or changed it.
 pub(crate) fn take_ranges(response: &mut Response<Body>) -> Option<FileRanges> {
     let UnreadBody { ranges, is_used } = response.extensions_mut().remove::<UnreadBody>()?;
     (!is_used.load(Ordering::Acquire) && is_plain(response, ranges.bytes())).then_some(ranges)

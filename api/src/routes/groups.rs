@@ -114,8 +114,8 @@ struct LeaveGroup {
 /// Join a group
 ///
 /// Adds a member to the group, or replaces the member with the same name. The client chooses the name, such as a UUID.
-/// A client that has lost its cursor rejoins under the same name. With `cursor`, the member only changes its
-/// subscription and keeps reading its partitions.
+/// A client that has lost its cursor rejoins under the same name. To change an existing member's subscription, send the
+/// `cursor` from its last response; the member then keeps reading its partitions.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/members/{member}", operation_id = "joinGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = JoinGroup, content_type = "application/json"),

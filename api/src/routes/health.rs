@@ -84,7 +84,7 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
 struct HealthReport {
     /// The node's status: `alive` from `/livez`, or `ready` from `/readyz`.
     status: &'static str,
-    /// Faults of partitions and the disk. Present only with `verbose`.
+    /// Current problems, such as offline partitions or a full disk. Present only with the query parameter `verbose`.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     health: Option<Health>,
@@ -103,8 +103,8 @@ async fn get_liveness() -> impl IntoResponse {
 
 /// Check that the node accepts requests
 ///
-/// Returns 503 while the node is starting or stopping, and while it has no valid node lease because it is fenced or
-/// cannot reach a majority of the voters. `checks` names the failed check. Faults such as an offline partition or a
+/// Returns 503 while the node is starting or stopping. Also returns 503 while the node is fenced or has lost contact
+/// with a majority of the metadata quorum. `checks` names the failed check. Faults such as an offline partition or a
 /// full disk do not cause a 503, because the node still serves all other requests. Use `verbose` to list the faults.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "getReadiness", tag = "health", params(ReadinessQuery),

@@ -46,9 +46,9 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 /// 504 the outcome is unknown. Using a `group` or a `queue` requires `read` on it and on its topics.
 ///
 /// A request with an `Idempotency-Key` is safe to retry: the retry returns the original response, even if its
-/// conditions no longer hold. A group member that advances its cursor needs no idempotency key, because a duplicate is
-/// rejected with 409 `offset-changed`. If the cursor does not advance, a request with records needs an idempotency key
-/// or an `expected_offset`.
+/// conditions no longer hold. A transaction that advances a group member's offsets needs no idempotency key, because a
+/// duplicate is rejected with 409 `offset-changed`. If the member's offsets stay the same, a request with records needs
+/// an idempotency key or an `expected_offset`.
 #[utoipa::path(
     post, path = "/v1/transactions/execute", operation_id = "executeTransaction", tag = "transactions",
     params(KeyHeader), request_body(content = ExecuteTransaction, content_type = "application/json"),
@@ -68,9 +68,9 @@ async fn execute_transaction(state: ApiState, _: Query<NoParameters>, request: R
 
 /// Begin a long transaction
 ///
-/// Opens a transaction that spans several requests. Only the same user can write its steps and commit it, through any
-/// node. Keep it short, because readers of a partition wait at the first record of an open transaction. The transaction
-/// is aborted if its coordinator changes.
+/// Opens a transaction that spans several requests. Only the user who opened it can write to it and commit it. Those
+/// requests can go to any node. Keep it short, because readers of a partition wait at the first record of an open
+/// transaction. The transaction is aborted if its coordinator changes.
 #[utoipa::path(
     post, path = "/v1/transactions", operation_id = "beginTransaction", tag = "transactions",
     request_body(content = BeginTransaction, content_type = "application/json"),
@@ -93,9 +93,11 @@ async fn begin_transaction(
 
 /// Write a step of a transaction
 ///
-/// Steps must be written in numerical order. The latest step can be retried unchanged; any other out-of-order number
-/// returns 409 `sequence-gap`. If a step is rejected before its first append, the transaction stays open. Any later
-/// failure, such as a failed condition, aborts the transaction.
+/// A step is one write request of an open transaction. The client numbers the steps from 0 and sends them in order. The
+/// latest step can be retried unchanged; any other out-of-order number returns 409 `sequence-gap`.
+///
+/// If a step is rejected before it starts writing, the transaction stays open. Any later failure, such as an
+/// `expected_offset` that does not match, aborts the transaction.
 #[utoipa::path(
     put, path = "/v1/transactions/{transaction_id}/steps/{step}", operation_id = "writeTransactionStep",
     tag = "transactions", params(TransactionPath, StepPath),

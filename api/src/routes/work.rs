@@ -116,8 +116,8 @@ struct AckQuery {
 /// Receive records
 ///
 /// Leases the next ready records, and waits if there are none. No other worker receives a record while its lease lasts.
-/// A record that is not settled before the lease expires counts as failed and is delivered again. Leases are durable:
-/// they survive the loss of the connection or of any node. The caller also needs `read` on the queue's topics.
+/// A record that is not acknowledged before the lease expires counts as failed and is delivered again. Leases are
+/// durable: they survive the loss of the connection or of any node. The caller also needs `read` on the queue's topics.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/receive", operation_id = "receiveRecords", tag = "queues",
     params(QueuePath, ReceiveKeyHeader), request_body(content = ReceiveRecords, content_type = "application/json"),

@@ -343,9 +343,11 @@ pub(crate) struct SkippedRecords {
     /// The offset at which the group continues.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     to_offset: u64,
-    /// `retention`: the records between the two offsets were deleted before they were read. `truncation`: the log lost
-    /// records that the group had already read, so the group moves back. `compaction`: later tombstones were removed
-    /// before they were read, and both offsets are equal. Later versions may add reasons.
+    /// Why records were skipped. Later versions may add reasons.
+    ///
+    /// - `retention`: the records from `from_offset` to `to_offset` were deleted before the group read them.
+    /// - `truncation`: the log lost records that the group had already read, so the group moves back.
+    /// - `compaction`: tombstones were removed before the group read them. The group's position does not change.
     #[schema(value_type = String)]
     reason: &'static str,
 }

@@ -8,17 +8,17 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"status": "healthy", "faults": [], "fault_count": 0}))]
 pub struct Health {
-    /// `healthy` if there are no faults, otherwise `degraded`.
+    /// `healthy`, or `degraded` if there is any problem, such as an offline partition or a full disk.
     #[schema(value_type = String)]
     status: &'static str,
-    /// The faults, ordered by severity, at most 100.
+    /// Up to 100 current problems, such as offline partitions or full disks, ordered by severity.
     faults: Vec<FaultDetail>,
-    /// Number of all faults, including those that `faults` omits.
+    /// The total number of current health problems. `faults` lists at most 100 of them.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     fault_count: u64,
 }
 
-/// A fault of a partition or a node.
+/// A health problem of a partition or a node, such as a missing leader or a full disk.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "code": "partition-read-only", "topic": "flights", "partition": 0, "since": 1_763_709_600_000_i64,
@@ -82,12 +82,12 @@ impl From<&Fault> for FaultDetail {
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReadinessQuery {
-    /// Adds the faults of partitions and the disk to the response, unless the value is `false`. The parameter needs no
-    /// value (`/readyz?verbose`).
+    /// Whether the response lists current problems, such as offline partitions or a full disk. Any value except `false`
+    /// enables this, and so does the parameter alone (`/readyz?verbose`).
     #[param(nullable = false)]
     pub(crate) verbose: Option<String>,
-    /// Unless the value is `false`, also requires that there is a controller and that all of the node's replicas are in
-    /// sync. A rolling restart waits for this before it stops the next node.
+    /// Makes the node report ready only if there is a controller and all of the node's replicas are in sync. Any value
+    /// except `false` enables this. A rolling restart waits for this before it stops the next node.
     #[param(nullable = false)]
     pub(crate) in_sync: Option<String>,
 }

@@ -88,9 +88,12 @@ pub struct Problem {
     /// The offset after the last record, ignoring transaction markers and aborted records (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     records_end: Option<u64>,
-    /// For `offset-out-of-range`: `trimmed` or `future`, and with a cursor also `truncated`, `compacted` or `missing`.
-    /// For `unauthenticated`: whether the credential is `missing`, `invalid`, `expired` or `revoked`. For
-    /// `transaction-aborted`: why the transaction was aborted, as in `getTransaction`.
+    /// A more specific cause, whose values depend on the error code.
+    ///
+    /// - `offset-out-of-range`: `trimmed` (below the log start offset) or `future` (beyond the end). A fetch from a
+    ///   cursor can also get `truncated`, `compacted` or `missing`.
+    /// - `unauthenticated`: the credential is `missing`, `invalid`, `expired` or `revoked`.
+    /// - `transaction-aborted`: why the transaction was aborted, as in `getTransaction`.
     #[schema(nullable = false)]
     reason: Option<String>,
     /// The operation for which the caller lacks permission.

@@ -89,9 +89,9 @@ pub(crate) struct TransactionPart {
     pub(crate) records: Box<RawValue>,
 }
 
-/// The queue records that a transaction acknowledges. Each must still be leased, and its lease then lasts until the
-/// transaction ends. Otherwise the response is 409 `lease-over` or `lease-lost`, which a retry without an idempotency
-/// key also receives.
+/// The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a record
+/// is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. Retrying a committed
+/// transaction without an idempotency key fails in the same way.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"name": "mail", "ack": ["AQAFAGJp3JbXq1xk"]}))]
 pub(crate) struct TransactionQueue {
@@ -102,8 +102,8 @@ pub(crate) struct TransactionQueue {
     pub(crate) ack: Vec<String>,
 }
 
-/// The consumer group offsets that a transaction commits. A member sends `id`, `member_id` and both cursors. For a
-/// group without members, send `id` and `offsets`.
+/// The consumer group offsets that a transaction commits. A group member sends `id`, `member_id`, `from_cursor` and
+/// `cursor`. For a group without members, send `id` and `offsets`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"id": "billing", "member_id": "reader-1", "from_cursor": "AQEAAA", "cursor": "AQEAAQ"}))]
 pub(crate) struct TransactionGroup {
@@ -128,7 +128,8 @@ pub(crate) struct TransactionGroup {
     /// The member's cursor (its positions) after the processed records. The transaction commits these offsets.
     #[schema(nullable = false)]
     pub(crate) cursor: Option<String>,
-    /// The offsets to commit. For `expected_next_offset`, a partition without a committed offset counts as 0.
+    /// The offsets to commit. When an entry's `expected_next_offset` is checked, a partition without a committed offset
+    /// is treated as being at offset 0.
     #[schema(nullable = false, max_items = 10_000)]
     pub(crate) offsets: Option<Vec<OffsetItem>>,
 }

@@ -16,7 +16,8 @@ use crate::request::require_range;
 /// How long a worker waits for queue records by default. Most proxies time out requests after 30 seconds or more.
 const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
 const MAX_BYTES_DEFAULT: usize = 1 << 20;
-/// The maximum length of a receipt, the token for acknowledging a queue record. Longer input is truncated in results.
+/// The maximum length of a receipt, the token that a worker sends to acknowledge a queue record. The response repeats
+/// each receipt that the worker sent, cut to this length.
 const RECEIPT_BYTES_MAX: usize = 64;
 
 /// Declares a request type with the common fields for receiving queue records. It replaces `#[serde(flatten)]`, which
@@ -49,7 +50,7 @@ macro_rules! with_receive_fields {
             /// How values are represented, as in `fetchRecords`.
             #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
             encoding: Option<$crate::records::write_json::ValueShape>,
-            /// The receipts of earlier records to acknowledge before receiving more. This saves a request and a write.
+            /// The receipts (delivery tokens) of processed records to acknowledge first. This saves a separate request.
             #[schema(nullable = false, max_items = 10_000)]
             ack: Option<Vec<String>>,
         }

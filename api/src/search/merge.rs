@@ -68,8 +68,8 @@ struct PartitionScan {
     is_new: bool,
 }
 
-/// A partition in the merge heap, ranked so that the next timestamp in search order is first. The lower index wins
-/// ties.
+/// A partition's entry in the heap that merges search results by timestamp. If timestamps are equal, the partition with
+/// the lower index comes first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct HeapEntry {
     rank: i128,
@@ -80,7 +80,7 @@ struct HeapEntry {
 pub(super) struct Merge {
     order: Order,
     parts: Vec<PartitionScan>,
-    /// The unfinished partitions, with the one to scan or take a result from next on top.
+    /// The partitions that are not fully searched yet. The one on top is processed next.
     heap: BinaryHeap<HeapEntry>,
     /// Counts of the records scanned, up to the matches returned so far.
     tally: FilterCounts,

@@ -33,8 +33,8 @@ use crate::filter::FilterCounts;
 const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The maximum size of a page, not counting its last record.
 const PAGE_BYTES: usize = 4 << 20;
-/// The bytes to read and the matches to buffer for one scan of all partitions. A search divides both among its
-/// partitions, because it must scan every partition before it can order the first results.
+/// The total bytes that a search reads in one scan of all its partitions. The amount is divided among them, because
+/// every partition must be scanned before the first results can be ordered.
 const READ_BYTES: usize = 16 << 20;
 const HITS_MAX: usize = 1 << 18;
 

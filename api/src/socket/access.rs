@@ -20,8 +20,8 @@ use crate::state::ApiState;
 
 /// The maximum advance warning that a client gets before its credential expires.
 const WARNING_TIME: Duration = Duration::from_secs(60);
-/// The minimum notice that a credential is expiring. A shorter one is useless, and the minimum prevents endless
-/// warnings to a client that keeps resending the same token.
+/// The shortest advance warning of a credential's expiry. If there is less time, no warning is sent. This prevents
+/// endless warnings to a client that responds to each by resending the same token.
 const WARNING_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct SocketAccess {
@@ -102,7 +102,8 @@ impl SocketAccess {
         Ok(())
     }
 
-    /// Rejects a token with a restricted scope unless frames of type `op` support such tokens.
+    /// Checks that the caller may send frames of type `op`. A token that is restricted by a scope may send only the
+    /// frame types that support scopes.
     pub(super) fn require_scope_rule(&self, op: &str) -> Result<(), ApiError> {
         let Some(caller) = &self.caller else { return Ok(()) };
         Ok(caller.require_scope_rule(|| ScopeRule::of(Protocol::Socket, op))?)

@@ -153,9 +153,12 @@ impl FrameQueue {
         }))
     }
 
-    /// Checks that the next queued transaction request may run. It is rejected if the socket is closing, if it would
-    /// exceed `OPEN_MAX` open transactions, if its group member's subscription has ended, or if its offsets would skip
-    /// records that the member consumed in another, uncommitted transaction.
+    /// Checks that the next queued transaction request may run. It is rejected in these cases:
+    ///
+    /// - The socket is closing.
+    /// - The socket would have more than `OPEN_MAX` open transactions.
+    /// - It commits offsets for a group member whose subscription has ended.
+    /// - Its offsets would skip records that the member consumed in another, uncommitted transaction.
     fn admit_first(
         &mut self,
         request: &TransactionRequest,
@@ -178,8 +181,8 @@ impl FrameQueue {
             let ended =
                 || ApiError::new(ErrorCode::UnknownMember, "the member's subscription has ended").within("/group");
             if moved.member(protocol).ok_or_else(ended)?.uncommitted.is_skipped(&moved.span.from, queued.transaction) {
-                let detail = "the member's earlier transaction has not committed; retry it, or ack its cursor to \
-                              skip its records";
+                let detail = "the member's earlier transaction has not committed; retry that transaction, or skip \
+                              its records by sending an ack with that transaction's cursor";
                 return Err(ApiError::new(ErrorCode::TransactionConflict, detail).within("/group"));
             }
         }

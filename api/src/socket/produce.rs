@@ -47,7 +47,8 @@ pub(super) async fn submit(
     let partition = frame.partition.map(PartitionIndex::new);
     let has_batches = !batches.is_empty();
     if frame.records.is_some() == has_batches || has_batches && frame.producer.is_some() {
-        let detail = "send either records, or stored batches without the producer field";
+        let detail = "a produce frame needs either the records field or binary record batches, not both; the \
+                      producer field is allowed only with the records field";
         return Err(ApiError::invalid("/records", "exactly-one-of", detail));
     }
     match partition {

@@ -79,8 +79,8 @@ impl Flow {
         self.needed = 0;
     }
 
-    /// Blocks delivery until the flow control credit reaches `bytes`. Returns true if the credit has never been that
-    /// high, in which case a client that only replenishes what it used would wait forever.
+    /// Blocks delivery until the flow control credit reaches `bytes`. Returns true if the client must be asked for more
+    /// credit, because it has never granted that much at once.
     pub(super) fn wait_for(&mut self, bytes: u64) -> bool {
         self.needed = bytes;
         bytes > self.peak

@@ -380,7 +380,8 @@ pub struct ProduceFrame {
     /// The partition of all records. It is required with `producer` and with stored batches.
     #[schema(nullable = false)]
     pub(super) partition: Option<u32>,
-    /// Write only if the partition's records end at this offset, as in `produceToPartition`. Requires a partition.
+    /// Makes the write conditional on the partition ending at this offset, as in `produceToPartition`. The request must
+    /// name a partition.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expected_offset: Option<u64>,
     /// The records. In the binary protocol, stored batches can follow the frame instead.

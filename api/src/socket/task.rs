@@ -249,8 +249,8 @@ impl Task {
         Ok(())
     }
 
-    /// Sends the error that ended a subscription. If the socket has no other subscription or pending request,
-    /// `unauthenticated`, `forbidden`, `fenced-member-epoch` and `topic-not-found` also close the socket.
+    /// Sends the error that ended a subscription. The errors `unauthenticated`, `forbidden`, `fenced-member-epoch` and
+    /// `topic-not-found` also close the socket, unless it has another subscription or a pending request.
     fn end_subscription(
         &mut self,
         mut subscription: SocketSubscription<Box<Feed>>,
@@ -328,7 +328,8 @@ impl Task {
         Ok(())
     }
 
-    /// Executes a request of size `bytes`. Nested requests, such as `hello.subs`, go into `later` in reverse order.
+    /// Executes a client's request of size `bytes`. If it contains further requests, such as the subscriptions in a
+    /// `hello` frame, they are pushed onto the stack `later` to be executed next.
     async fn carry_out(
         &mut self,
         request: Request,

@@ -35,12 +35,12 @@ const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 const READ_BUFFER_BYTES: usize = 4 << 10;
 /// The amount of queued output at which the event loop stops adding messages and writes to the socket.
 const ROUND_BYTES: usize = 64 << 10;
-/// The size above which tungstenite's buffers, which never shrink, count against the node's memory limit until they are
-/// replaced.
+/// The size up to which the WebSocket library's buffers need no memory reservation. Larger buffers count against the
+/// node's memory limit until they are replaced, because they never shrink.
 const KEPT_BYTES_MAX: usize = 96 << 10;
 /// A client that reads nothing for this long is considered too slow.
 const STALL: Duration = Duration::from_secs(10);
-/// How long the close frame waits for a client that does not read.
+/// How long the node tries to send the WebSocket close frame to a client that is not reading.
 const CLOSE_TIME: Duration = Duration::from_secs(120);
 /// How long a write or a close can delay the node's stop.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
@@ -157,7 +157,7 @@ pub(crate) struct Wire {
     /// The frames that wait for a flush, and how far they are written.
     queued: Cursor<Vec<u8>>,
     pub(super) received_bytes_max: usize,
-    /// The time limit for receiving one WebSocket message. The next field is its timer.
+    /// The time limit for receiving one WebSocket message.
     message_time: Duration,
     arriving: Option<Pin<Box<Sleep>>>,
     /// Whether tungstenite has no buffered input.

@@ -19,7 +19,7 @@ use crate::schemas::work::{
 };
 use crate::state::ApiState;
 
-/// An upper bound on the size of a response, excluding its lists.
+/// An upper bound on the size of a response to a queue worker, excluding its records and acknowledgement results.
 const ENVELOPE_BYTES: usize = 256;
 /// An upper bound on the size of one acknowledgement result.
 const RESULT_BYTES: usize = 192;

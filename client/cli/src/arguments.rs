@@ -297,8 +297,8 @@ fn target(common: &Common, matches: &ArgMatches) -> Result<ServerChoice, &'stati
     }
 }
 
-/// Reads the headers and certificates given in flags and environment variables. If the environment selects a server,
-/// its credentials are used only for that server.
+/// Reads the HTTP headers and certificates given in flags and environment variables. If the environment selects one
+/// server and a flag selects another, the environment's credentials are not used.
 fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) -> Result<AccessOverrides, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {

@@ -59,9 +59,8 @@ pub(crate) fn script(arguments: &CompletionArguments, output: &Output) -> Result
     })
 }
 
-/// The completion script for bash. Bash splits words at `=` and `:`, which breaks URLs and `KEY=VALUE`. Unlike
-/// `clap_complete`'s script, this script rejoins the words, and strips from each candidate the prefix that bash leaves
-/// on the command line.
+/// The completion script for bash, which replaces `clap_complete`'s script. Bash splits words at `=` and `:`, which
+/// breaks URLs and `KEY=VALUE`. This script rejoins the words before it asks for completions.
 const BASH: &str = r#"_tidegate_complete() {
     local rest="${COMP_LINE:0:COMP_POINT}" words=() at word reply
     for ((at = 0; at <= COMP_CWORD; at++)); do
@@ -104,8 +103,8 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Patches `clap_complete`'s zsh script so that it adds no space after a candidate that ends in `=`, and so that it
-/// also completes when it is first loaded, because zsh loads a file in `fpath` only at the first Tab.
+/// Patches `clap_complete`'s zsh script in two ways. No space is added after a completion that ends in `=`. Completion
+/// also works on the first Tab, which would otherwise only load the script.
 fn for_zsh(script: &str) -> String {
     const FUNCTION: &str = "_clap_dynamic_completer_tidegate";
     const OTHERS: &str = "[[ -n $other ]] && _describe -V 'values' other";
@@ -114,8 +113,8 @@ fn for_zsh(script: &str) -> String {
     format!("{script}\nif [[ \"$funcstack[1]\" == _tidegate ]]; then\n    {FUNCTION} \"$@\"\nfi\n")
 }
 
-/// Returns the command that the script uses to run this binary. This is the program's name, so that upgrades take
-/// effect, unless the program was invoked by a path.
+/// Returns the command with which the completion script runs this binary. If the program was invoked by a path, this is
+/// a path too. Otherwise it is the bare program name, so that the script finds an upgraded binary.
 fn own_name() -> String {
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     let by_path = called.components().count() > 1;

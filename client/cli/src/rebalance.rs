@@ -101,8 +101,8 @@ struct Rebalance<'c> {
     staying: Vec<u64>,
     leaving: BTreeSet<u64>,
     removes: bool,
-    /// Whether this command has already applied a reassignment plan. Later plans only move replicas off the nodes being
-    /// decommissioned, so that the command finishes even if topics keep being created.
+    /// Whether the rebalance has already applied its first reassignment plan. After that, it only moves replicas off
+    /// the nodes being decommissioned. It does not balance new topics, because it might then never finish.
     has_planned: bool,
     /// The reassignments that this command has begun or has waited for.
     awaited: BTreeSet<u64>,

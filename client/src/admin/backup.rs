@@ -16,31 +16,30 @@ const EXPORT_BYTES_MAX: usize = 1 << 30;
 /// topic's leader epochs and missing offset ranges.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicHistory {
-    /// The topic's incarnations (lifetimes from creation to deletion): the current one, followed by the earlier ones
-    /// from whose backups the topic was restored.
+    /// The logs that have held this topic's records. The first is the current log. If the topic was restored from a
+    /// backup, the logs that it was restored from follow.
     pub logs: Vec<HistoryLog>,
     /// The partitions that lack records within their offset range, because compaction removed tombstones or a backup
     /// missed records.
     pub removed: Vec<RemovedRecords>,
 }
 
-/// One lifetime of a topic, from its creation to its deletion.
+/// The saved history of one log of a topic. A topic gets a new log each time it is deleted and created again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryLog {
-    /// Identifies this incarnation (lifetime) of the topic in files and in cursors, which are consumers' saved read
-    /// positions.
+    /// The id of the topic's log, which changes when the topic is deleted and created again. Files and cursors
+    /// (consumers' saved read positions) refer to the log by this id.
     pub log_id: String,
     /// The partitions by index.
     pub partitions: Vec<HistoryPartition>,
 }
 
-/// A partition's end offset and leader epochs in one incarnation of a topic, which lasts from the topic's creation to
-/// its deletion.
+/// The end offset and leader epochs of one partition, either of the current topic or of an earlier topic from whose
+/// backup it was restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryPartition {
-    /// The offset below which the current partition has the same records as it had in the topic lifetime (creation to
-    /// deletion) that this entry describes. For example, if a deleted topic's offsets 0 to 99 were restored from a
-    /// backup, the deleted topic's entry has 100.
+    /// The offset up to which the log described by this entry matches the current partition. For example, if offsets 0
+    /// to 99 of a deleted topic were restored from a backup, the deleted topic's entry has 100.
     pub end_offset: u64,
     /// The leader epochs that have ended, ascending.
     pub epochs: Vec<HistoryEpoch>,

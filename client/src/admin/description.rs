@@ -37,7 +37,7 @@ pub struct TopicDescription {
     /// lacks `describe` on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// The topic's health report, which lists the current faults of its partitions and of the disk.
+    /// The topic's health report, which lists the current problems of its partitions and of the disk.
     #[serde(default)]
     pub health: Health,
 }
@@ -114,7 +114,7 @@ pub struct ClusterDescription {
     /// Up to 100 partitions whose replicas could be spread over more racks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions_lacking_racks: Vec<GroupTopicPartition>,
-    /// The cluster's health report, which lists the current faults of partitions and nodes.
+    /// The cluster's health report, which lists the current problems of partitions and nodes.
     #[serde(default)]
     pub health: Health,
 }
@@ -124,9 +124,9 @@ pub struct ClusterDescription {
 pub struct Health {
     /// The overall result of the health report: `healthy` or `degraded`.
     pub status: String,
-    /// The faults, the most severe first. The server limits their number.
+    /// The current problems, such as an unresponsive node, the most severe first. The server limits their number.
     pub faults: Vec<Fault>,
-    /// The total number of faults, including any that `faults` omits.
+    /// The total number of health problems, including any that the server left out of the `faults` list.
     pub fault_count: u64,
 }
 
@@ -142,7 +142,7 @@ pub struct GroupTopicPartition {
 pub struct Fault {
     /// The kind of fault, such as `node-unresponsive` or `peer-unreachable`.
     pub code: String,
-    /// The node that has the fault; `None` if the fault was derived from the cluster metadata.
+    /// The node that has the problem; `None` if the problem was found in the cluster metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
     /// The affected topic; `None` if the whole node is affected.

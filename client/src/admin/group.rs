@@ -55,7 +55,8 @@ pub struct GroupMember {
     /// The id that a static member keeps across restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance_id: Option<String>,
-    /// Whether the member has left temporarily. It keeps its partitions until its session times out.
+    /// Whether this static member has left the group in order to restart. It keeps its partitions until its session
+    /// times out.
     #[serde(default)]
     pub away: bool,
     /// The group protocol of a Kafka client: `classic` or `consumer`. `None` for a member that uses HTTP.

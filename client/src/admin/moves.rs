@@ -95,8 +95,9 @@ pub struct MovingPartition {
 pub struct Election {
     pub topic: String,
     pub partition: u32,
-    /// The outcome of the election: `elected`, `not-needed` (the preferred replica already leads or, in an unclean
-    /// election, the partition already has a leader) or `not-available` (no new leader can be elected now).
+    /// The outcome of the election: `elected`, `not-needed` or `not-available` (no replica can be elected now). A
+    /// preferred election is not needed if the preferred replica already leads. An unclean election is not needed if
+    /// the partition has a leader.
     pub result: String,
     /// The partition's leader after the election, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -30,9 +30,9 @@ pub struct ConsumerConfig {
     pub until: Until,
     /// What to do if an offset is out of range ([`OffsetReset::Error`]).
     pub reset: OffsetReset,
-    /// The limit on prefetched data for all partitions together, in compressed bytes (16 MiB). It is divided equally
-    /// among the partitions. A batch that exceeds its partition's portion is fetched on its own. When partitions are
-    /// added, the limit can be exceeded briefly, because earlier requests used larger portions.
+    /// The limit on prefetched data, in compressed bytes (default: 16 MiB). It is divided equally among the partitions.
+    /// A batch that is larger than its partition's portion is still fetched. The limit can also be exceeded briefly
+    /// after partitions are added.
     pub prefetch_bytes: usize,
     /// How long a request waits in the server for new records (10 s).
     pub max_wait: Duration,
@@ -46,9 +46,9 @@ pub struct ConsumerConfig {
     pub metadata_max_age: Duration,
     /// How long to keep retrying after transient errors (`None`, which means forever).
     pub retry_timeout: Option<Duration>,
-    /// Whether to read only the existing records, one partition after another (default: `false`). A partition with no
-    /// configured end is read up to the last stable offset that it had when reading started. At most four partitions
-    /// are fetched at a time.
+    /// Whether to read the existing records one partition after another, and then stop (default: `false`). Unless
+    /// another end is configured, each partition ends at the last stable offset that it had when reading started. Up to
+    /// four partitions are prefetched at a time.
     pub snapshot: bool,
 }
 

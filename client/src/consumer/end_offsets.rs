@@ -32,8 +32,8 @@ pub(super) enum EndOffset {
 }
 
 impl EndOffset {
-    /// Whether to send a fetch from `position`. True if the polled end offset differs from `position`, or if the last
-    /// poll did not return this partition's end offset.
+    /// Whether the partition may have records to fetch at `position`. True if its polled end offset differs from
+    /// `position`, or is `Unknown`.
     pub(super) fn may_have_more(self, position: u64) -> bool {
         match self {
             Self::NotPolled => false,
@@ -61,7 +61,8 @@ impl EndOffsets {
         self.0.lock().keys().cloned().collect()
     }
 
-    /// Wakes the fetchers whose end offset has changed. If `described` is `None`, wakes all the topic's fetchers.
+    /// Stores the end offsets from a topic's description, and wakes the fetcher task of each partition whose end offset
+    /// has changed. If `described` is `None`, all of the topic's end offsets become unknown.
     fn set(&self, topic: &Arc<str>, described: Option<&TopicDescription>) {
         let ends: HashMap<u32, Option<u64>> = described
             .iter()

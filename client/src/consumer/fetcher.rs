@@ -134,7 +134,7 @@ pub(super) struct Fetcher {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The first offset is not known yet.
+    /// The fetcher still has to look up the offset of this start position.
     Starting(StartPosition),
     /// Fetching continues at this offset.
     Reading(u64),
@@ -349,9 +349,11 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Handles an empty fetch response for a consumer that reads only existing records (`ConsumerConfig::snapshot`).
-    /// Stops reading the partition if the leader confirms that `position` has reached the last stable offset. Fails if
-    /// the response's own end offset, `end`, is beyond `position`, because the response should then have had records.
+    /// Decides whether an empty fetch response means that the partition has been read to its end. Used by consumers
+    /// that read only existing records (`ConsumerConfig::snapshot`).
+    ///
+    /// Reading stops if the leader confirms that `position` has reached the last stable offset. Fails if the empty
+    /// response reported an `end` beyond `position`, because it should then have had records.
     async fn finish_snapshot(&mut self, position: u64, end: u64) -> Result<(), Error> {
         if end > position {
             let reason =

@@ -269,8 +269,8 @@ impl Consumer {
         }
     }
 
-    /// If partitions are read one after another (`ConsumerConfig::snapshot`) and the current one is finished, advances
-    /// to the next and starts prefetching one more. Returns whether it advanced.
+    /// Moves on to the next partition if the current one is finished, and returns whether it did. Applies only to a
+    /// consumer that reads partitions one after another (`ConsumerConfig::snapshot`).
     fn next_partition(&mut self) -> bool {
         let before = self.current;
         while self.context.config.snapshot && self.readers.get(self.current).is_some_and(Reader::is_over) {
@@ -358,9 +358,10 @@ impl Consumer {
         self.readers.iter().map(|reader| (reader.topic.as_ref(), reader.partition))
     }
 
-    /// The offset after the last returned record, where another consumer could continue. `None` if this consumer does
-    /// not read the partition, or if its first offset is not known yet (for a moment after a [`Consumer::seek`], and
-    /// for new partitions).
+    /// Returns the offset after the last record that this consumer returned from the partition.
+    ///
+    /// Returns `None` if the consumer does not read the partition. Also returns `None` briefly after a
+    /// [`Consumer::seek`] or for a new partition, until the start offset has been looked up.
     pub fn position(&self, topic: &str, partition: u32) -> Option<u64> {
         self.reader(topic, partition).ok().and_then(|id| self.readers[id].position())
     }

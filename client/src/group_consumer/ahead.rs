@@ -11,7 +11,8 @@ use tokio::task::JoinHandle;
 use crate::client::Client;
 use crate::transport::call::{Call, HttpResponse};
 
-/// The minimum response size that triggers a prefetch. After a smaller response, the member has probably caught up.
+/// The minimum size of a poll response after which the group consumer prefetches the next records. A smaller response
+/// suggests that the consumer has caught up.
 pub(super) const RESPONSE_BYTES_MIN: usize = 32 << 10;
 
 /// A poll request that was sent early to prefetch the next records. It may be in flight or completed.

@@ -60,7 +60,8 @@ pub struct GroupConsumer {
     config: GroupConsumerBuilder,
     path: [String; 4],
     cursor: Option<String>,
-    /// The cursor (the server's opaque token for the member's positions) that was sent with the last poll request.
+    /// The cursor that was sent with the last poll request. A cursor is an opaque string in which the server encodes
+    /// the member's read positions.
     previous_cursor: Option<String>,
     /// Whether a join request was sent. The member may have joined even if the response was lost.
     has_joined: bool,
@@ -142,7 +143,8 @@ impl GroupConsumer {
         self.poll_until(max_wait, false).await
     }
 
-    /// Polls for up to `max_wait`. With `separates_changes`, a result never has both records and assignment changes.
+    /// Polls for up to `max_wait`. If `separates_changes` is set, a change of the member's partition assignment is
+    /// returned on its own, without records.
     async fn poll_until(&mut self, max_wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
         let until = deadline(max_wait);
         self.heartbeats = None;
@@ -211,8 +213,8 @@ impl GroupConsumer {
         }
     }
 
-    /// Starts prefetching the next poll's records. Does so only if prefetching and heartbeats are enabled, and
-    /// `response` is a binary response of at least 32 KiB that leaves the member's assignment unchanged.
+    /// Starts prefetching the next poll's records, if prefetching and group heartbeats are enabled. The previous poll's
+    /// `response` must be binary, be at least 32 KiB long, and leave the member's assignment unchanged.
     fn poll_after(&self, response: &HttpResponse) -> Option<PollAhead> {
         // Prefetching needs heartbeats. After an empty prefetch, the application would otherwise have only the session
         // timeout to finish processing.

@@ -26,8 +26,11 @@ pub struct GroupGap {
     pub partition: GroupTopicPartition,
     /// The offset that was expected next.
     pub from_offset: u64,
-    /// The offset at which the group continues. It is greater than `from_offset` if records were deleted, less if the
-    /// end of the log was lost, and equal if compaction has removed tombstones after this offset.
+    /// The offset at which the group continues reading.
+    ///
+    /// - Above `from_offset`: the records in between were deleted.
+    /// - Below `from_offset`: the partition lost the end of its log.
+    /// - Equal to `from_offset`: compaction removed tombstones that the group had not reached yet.
     pub to_offset: u64,
 }
 
@@ -45,9 +48,11 @@ pub struct GroupPoll {
     pub records: Vec<GroupRecord>,
     /// Newly assigned partitions.
     pub added: Vec<GroupTopicPartition>,
-    /// Revoked partitions. Another member gets them after this member's next poll. If this member timed out and was
-    /// removed from the group, other members may have them already, and a partition can be in both `added` and
-    /// `removed`.
+    /// The partitions that were revoked from this member. Normally, other members get them only after this member's
+    /// next poll.
+    ///
+    /// If this member timed out and had to rejoin, other members may have them already. A partition that it got back on
+    /// rejoining is listed in both `added` and `removed`.
     pub removed: Vec<GroupTopicPartition>,
     /// Whether the group has removed this member. The offsets of `removed` can then no longer be committed.
     pub is_lost: bool,

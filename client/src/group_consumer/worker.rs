@@ -55,8 +55,8 @@ impl Worker {
 
     /// Writes the output records in `results`, if any, and commits the last poll's offsets, in one transaction.
     ///
-    /// Returns `false` if the group has already committed past these records or has assigned them to another member.
-    /// The results are dropped, unless an earlier attempt has committed them. The next poll then continues at the
+    /// Returns `false` if the polled records were already committed, or their partition now belongs to another member.
+    /// This attempt then writes nothing, although an earlier attempt may have succeeded. The next poll continues at the
     /// group's committed offsets.
     ///
     /// # Errors

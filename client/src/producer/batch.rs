@@ -22,9 +22,9 @@ const RECORD_OVERHEAD: usize = 21;
 /// The bytes charged to the buffer for each batch, in addition to its records.
 pub(super) const BATCH_OVERHEAD: usize = 1 << 10;
 
-/// A batch that cannot be sent yet stops accepting records after `delivery_timeout` divided by this number (7.5 s by
-/// default). All records in a batch expire with the first one, so without this limit a record could expire just after
-/// it was added.
+/// Limits how long a batch collects records: `delivery_timeout` divided by this number (7.5 s by default). The limit
+/// matters when the batch cannot be sent yet. All its records expire together with the first, so a record added much
+/// later would have too little time.
 const OPEN_TIME_DIVISOR: u32 = 16;
 
 /// A sort key that keeps a partition's batches in the order in which their records were produced, even after a split.
@@ -130,12 +130,13 @@ pub(super) struct Batch {
     pub(super) created: Duration,
     /// The bytes charged to the buffer in addition to the records.
     pub(super) overhead: usize,
-    /// Numbers the partition's batches in the order in which they were first sent. The parts of a split batch share it.
+    /// The batch's place in the order in which its partition's batches were first sent; `None` until it is sent. If the
+    /// batch is split, all its parts keep this number.
     pub(super) send_order: Option<u64>,
     /// The producer id, epoch and sequence, assigned when the batch is first sent.
     pub(super) producer: Option<ProducerSequence>,
-    /// Whether all earlier batches of the partition had been acknowledged or had failed when this batch was last sent.
-    /// If so, and the server reports missing sequence numbers, no earlier batch is left to supply them.
+    /// Whether this was the partition's oldest unfinished batch when it was last sent. If the server reports a sequence
+    /// gap for such a batch, waiting for earlier batches cannot close the gap.
     pub(super) is_oldest: bool,
     /// Whether the server reported a sequence gap before this batch. It is resent once all earlier batches complete.
     pub(super) waits_for_earlier: bool,

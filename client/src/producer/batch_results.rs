@@ -124,9 +124,10 @@ impl Accumulator {
         self.requeue_after(now, key, batch, error);
     }
 
-    /// Handles a batch that the partition rejected because earlier sequence numbers are missing. Normally the batch is
-    /// resent unchanged once the earlier batches have completed. If they had already completed, and the batch can never
-    /// be written with its current sequence number, it is resent with a new number.
+    /// Queues a retry of a batch that the partition rejected because of a gap in the sequence numbers.
+    ///
+    /// Normally, earlier batches will fill the gap, so the batch is resent unchanged after they complete. The batch
+    /// gets a new sequence number only if no earlier batch is left and its old number can never be accepted.
     fn gap(
         &mut self,
         now: Duration,
@@ -170,7 +171,8 @@ impl Accumulator {
         self.requeue(key, batch);
     }
 
-    /// Fails an expired batch. If the batch was never sent, it reports the error that held up the batches before it.
+    /// Fails a batch whose `delivery_timeout` has passed. The failure includes the batch's last request error or, if
+    /// the batch was never sent, the error that blocked its partition.
     pub(super) fn fail_expired(&mut self, key: PartitionKey, batch: Batch) {
         let queue = &self.queues[key.0];
         let earlier =
@@ -212,8 +214,9 @@ impl Accumulator {
         self.split(key, batch, &indexes, &refused, error);
     }
 
-    /// Splits a batch before the records at `indexes` and queues the parts. Parts that begin with a record in `refused`
-    /// fail, and so does a batch that cannot be split. Both lists are sorted.
+    /// Splits a batch before the records at `indexes`, and queues the parts to be sent. A part fails instead if its
+    /// first record is listed in `refused`. If the batch cannot be split, the whole batch fails. Both lists must be
+    /// sorted.
     fn split(
         &mut self,
         key: PartitionKey,
@@ -287,7 +290,7 @@ impl Accumulator {
     }
 }
 
-/// Requests for producer ids.
+/// The methods with which an idempotent producer obtains its producer id.
 impl Accumulator {
     /// Whether to request a producer id now: a batch is waiting for one, no request for one is in flight, and any retry
     /// backoff has passed. The caller then sends the request and calls [`Accumulator::producer_id_received`].

@@ -25,8 +25,9 @@ pub struct ProducerConfig {
     /// (60 s).
     pub max_block: Duration,
     /// How long after [`Producer::send`](super::Producer::send) the producer keeps trying to deliver a record (120 s).
-    /// All records in a batch expire with the first one, so a later record can expire early: by at most `linger` or a
-    /// sixteenth of this timeout, whichever is longer.
+    ///
+    /// The time counts from the first record in a batch, so later records get slightly less. They lose at most `linger`
+    /// or a sixteenth of this timeout, whichever is longer.
     pub delivery_timeout: Duration,
     /// The timeout of one request (30 s).
     pub request_timeout: Duration,
@@ -39,27 +40,30 @@ pub struct ProducerConfig {
     /// [`Producer::send`](super::Producer::send) calls. Otherwise up to `max_in_flight - 1` batches can overtake a
     /// batch that is retried.
     pub max_in_flight: usize,
-    /// Whether each record is written once and in order, even if requests are retried (`true`). The producer requests
-    /// an id from the cluster, and its batches carry sequence numbers, so that partitions can detect duplicates.
-    /// Idempotence requires [`Acks::All`] and `resend_in_doubt`. Without them it is turned off, or, if it was enabled
-    /// explicitly with [`ProducerBuilder::idempotent`], building the producer fails. Servers that do not support
-    /// producer ids reject the records; set this to `false` for them.
+    /// Whether each record is written once and in order, even if requests are retried (default: `true`). As in Kafka,
+    /// partitions detect duplicates by producer id and sequence number.
     ///
-    /// Partitions remember a producer for a day after its last batch (`producer.id.expiration.ms`). `delivery_timeout`
-    /// should be shorter than that.
+    /// Idempotence requires [`Acks::All`] and `resend_in_doubt`, and is silently turned off without them. To get an
+    /// error instead, enable it explicitly with [`ProducerBuilder::idempotent`]. Set it to `false` for a server that
+    /// does not support producer ids, which would reject the records.
+    ///
+    /// Keep `delivery_timeout` below `producer.id.expiration.ms` (one day), after which partitions forget an idle
+    /// producer.
     pub idempotent: bool,
-    /// Whether a batch with an unknown outcome is sent again (`true`). The outcome is unknown after a timeout, a broken
-    /// connection or a gateway error from a proxy. A producer that is not `idempotent` can then write records twice. If
-    /// this is `false`, there are no duplicates, and the batch instead fails with
-    /// [`tidegate_types::SideEffects::Possible`]. Batches that were certainly not written are still retried until
-    /// `delivery_timeout`. The batches after a failed one are sent, unless `stop_at_failure` is set.
+    /// Whether to retry a batch that may already have been written (default: `true`). This happens after a timeout, a
+    /// broken connection or a gateway error from a proxy. Unless the producer is `idempotent`, the retry can create
+    /// duplicates.
+    ///
+    /// With `false`, such a batch fails with [`tidegate_types::SideEffects::Possible`]. Batches that were certainly not
+    /// written are still retried until `delivery_timeout`.
     pub resend_in_doubt: bool,
-    /// Whether the producer stops sending to a partition after its first failed record (`false`). The records after it
-    /// are not sent: they fail with [`super::ProducerError::Stopped`], like every later `send` to the partition until
-    /// [`Producer::resume`](super::Producer::resume). Records before it are still sent, and other partitions continue.
-    /// With `max_in_flight` 1, the partition then has exactly the records before the failed one, and may have the
-    /// failed record too if its error reports possible side effects. With more requests in flight, records after it may
-    /// also have been written; check each record's delivery result.
+    /// Whether the producer stops sending to a partition once one of its records has failed (default: `false`). Later
+    /// records for that partition fail with [`super::ProducerError::Stopped`] until you call
+    /// [`Producer::resume`](super::Producer::resume). Earlier records and other partitions are not affected.
+    ///
+    /// With `max_in_flight` 1, no record after the failed one is written. With a higher value, later records may
+    /// already be in flight, so check each record's result. The failed record itself may have been written if its error
+    /// reports possible side effects.
     pub stop_at_failure: bool,
     /// The compression of batches (none).
     pub codec: Codec,

@@ -12,10 +12,10 @@ use tidegate_types::SideEffects;
 use super::error::ProducerError;
 use crate::produce::RecordPosition;
 
-/// A future with the result of one record. Dropping it does not cancel the record.
+/// A future with the result of sending one record. Dropping it does not cancel the record.
 ///
-/// The deliveries of a partition complete in the order of the responses. With `max_in_flight = 1` this is the order of
-/// [`super::Producer::send`].
+/// A partition's futures complete in the order in which the server's responses arrive. With `max_in_flight = 1`, that
+/// is the order of the [`super::Producer::send`] calls.
 #[derive(Debug)]
 #[must_use = "a record may fail after it was accepted: await its delivery, or count failures in `Producer::metrics`"]
 pub struct Delivery {

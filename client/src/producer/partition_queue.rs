@@ -88,15 +88,15 @@ impl PartitionQueue {
         Some(due.max(self.retry_at.unwrap_or_default()).min(closing).min(expiry))
     }
 
-    /// Whether a batch can be sent now: one is closed to new records or has waited for `linger`, any retry backoff has
-    /// passed, and the batches in flight allow another request.
+    /// Whether the partition has a batch to send now. The batch must be closed to new records, or have waited for
+    /// `linger`. Nothing is sent during a retry backoff, or while the batches in flight allow no further request.
     pub(super) fn is_ready(&self, now: Duration, config: &ProducerConfig) -> bool {
         let is_due = self.open.as_ref().is_some_and(|open| open.created.saturating_add(config.linger) <= now);
         self.may_send(config) && self.retry_at.is_none_or(|at| at <= now) && (is_due || !self.sealed.is_empty())
     }
 
-    /// Returns whether the partition's next batch must wait for a producer id. First calls `Sequence::prepare`, which
-    /// starts a new producer epoch after a failed batch or five idle minutes.
+    /// Returns whether the partition's next batch must wait for a producer id. As a side effect, this can start a new
+    /// producer epoch if a batch has failed or the partition has been idle for five minutes.
     pub(super) fn lacks_producer_id(&mut self, now: Duration) -> bool {
         self.sequence.prepare(now, &self.in_flight, &mut self.sealed)
     }

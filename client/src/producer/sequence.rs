@@ -48,23 +48,25 @@ pub(super) struct Sequence {
     /// When a batch of this producer epoch was last acknowledged. While this is `None`, the partition's leader may not
     /// know the epoch yet.
     acknowledged_at: Option<Duration>,
-    /// The first batch that failed in this producer epoch. The sequence numbers that the partition received may have a
-    /// gap from there on.
+    /// The first batch that failed in this producer epoch. Its sequence numbers may never have reached the partition,
+    /// which would leave a gap.
     first_failed: Option<BatchPosition>,
     /// The first batch that failed and was certainly not written. No later batch of this epoch can be written, because
     /// the partition rejects a gap in the sequence numbers.
     first_unwritten: Option<BatchPosition>,
-    /// The position of the first record that a server has rejected. An earlier attempt may still have written it on
-    /// another server.
+    /// The position, in send order, of the first record that a server has rejected. The record may be in the log
+    /// nevertheless, if another server accepted an earlier attempt.
     refused: Option<BatchPosition>,
     /// Whether the producer id is unusable, because another producer has fenced it or the cluster does not know it.
     is_id_lost: bool,
 }
 
 impl Sequence {
-    /// Whether a retry of the batch must keep its producer id, epoch and sequence number. This is true of an already
-    /// numbered batch if no earlier batch has failed, or if it may have been written: with new numbers, the partition
-    /// could not detect the duplicate.
+    /// Whether a retry of the batch must reuse its producer id, epoch and sequence number.
+    ///
+    /// A retry normally does. After an earlier batch has failed, later batches get new numbers to close the sequence
+    /// gap. A batch that may already be written keeps its numbers even then, so that the partition can detect the
+    /// duplicate.
     fn keeps(&self, batch: &Batch) -> bool {
         let position = batch.position();
         let is_before = self.first_failed.is_none_or(|failed| position < failed);
@@ -88,12 +90,10 @@ impl Sequence {
         self.acknowledged_at.is_some() && is_in_order
     }
 
-    /// Starts a new producer epoch if a batch has failed in the current one, or if the last acknowledgement is at least
-    /// `SILENCE_MAX` old. The waiting batches then get new sequence numbers. Returns whether the partition lacks a
-    /// producer id.
+    /// Prepares the partition's sequence numbers for the next batch, and returns whether a producer id is needed.
     ///
-    /// Does nothing and returns `false` while a batch is in flight, or while the next batch must be retried with its
-    /// existing sequence number.
+    /// A new producer epoch starts after a failed batch, or after `SILENCE_MAX` without an acknowledgement. This is
+    /// postponed, and `false` is returned, while a batch is in flight or must be retried with its old sequence number.
     pub(super) fn prepare(&mut self, now: Duration, in_flight: &[InFlightBatch], sealed: &mut VecDeque<Batch>) -> bool {
         // Once the partition has seen a new epoch, it rejects any batch of the old epoch that is still in flight.
         if !in_flight.is_empty() || sealed.front().is_some_and(|batch| self.keeps(batch)) {
@@ -160,8 +160,9 @@ impl Sequence {
         self.refused = first(self.refused, position);
     }
 
-    /// Whether the batch was not written and never will be. Called when all earlier batches have completed and the
-    /// partition still reports a sequence gap. `expected` is the sequence number that the partition expects.
+    /// Whether a batch that was rejected for a sequence gap is certain never to be written with its current sequence
+    /// number, so that it is safe to renumber. All earlier batches must have completed. `expected` is the sequence
+    /// number that the partition expects.
     pub(super) fn can_never_be_written(&self, batch: &Batch, expected: Option<i32>) -> bool {
         let position = batch.position();
         // If the partition expects a higher sequence number, the first batch that it accepted came after this one. The

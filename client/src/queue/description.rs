@@ -43,8 +43,8 @@ pub struct QueueSettings {
     /// The endpoint to which the queue pushes records. Setting it replaces all previous push settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
-    /// The user whose permissions apply to dead-lettering and pushes. Naming another user requires `alter` on the
-    /// cluster.
+    /// The user with whose permissions the queue writes dead letters and pushes records to its webhook. Naming a user
+    /// other than the caller requires the `alter` permission on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runs_as: Option<String>,
 }
@@ -161,7 +161,8 @@ pub struct QueueTotals {
     pub compacted: u64,
     /// Records that were deleted from their topic before they were finished.
     pub lost: u64,
-    /// Records that were still awaiting delivery or acknowledgement when a seek moved the queue.
+    /// The number of records that the queue gave up on because a seek changed its position before they were
+    /// acknowledged.
     pub skipped: u64,
 }
 

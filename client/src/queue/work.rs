@@ -61,7 +61,7 @@ pub struct Job {
     pub delivery: u32,
 }
 
-/// The result of a receive request. All its records share one lease.
+/// The records that a worker received from a queue in one request. They are all reserved (leased) for the same period.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Received {
     /// The leased records; empty if no record became ready within the request's `max_wait`.

@@ -155,8 +155,8 @@ impl QueueWorker {
         }
     }
 
-    /// Releases any record that a cancelled receive request may have leased. To find the record, resends the request
-    /// with the same idempotency `key`.
+    /// Cleans up after a cancelled receive request, which may have leased a record that the worker never saw. Resends
+    /// the request with the same idempotency `key` to get that record, and releases it back to the queue.
     async fn give_back(&self, key: String) -> Result<(), Error> {
         let request = Receive { max_wait: Duration::ZERO, ..self.request.clone() };
         let response = self.client.send(&receive_call(&self.queue, &request, key)?.within(PAUSE_MAX)).await?;

@@ -45,8 +45,9 @@ pub struct Committed {
     /// The weakest durability among the transaction's topics: `replicated` (in the page cache of all in-sync replicas)
     /// or `fsync` (synced to disk).
     pub durability: String,
-    /// The positions of the records written by [`Client::execute`], with one entry for each call that added records to
-    /// the `Step`. After a retry, this is empty if the server lacked the memory to keep the results.
+    /// The partitions and offsets of the records written by [`Client::execute`], with one entry for each
+    /// `Step::produce` or `Step::produce_at`. It can be empty if the request was retried and the server lacked the
+    /// memory to keep the original results.
     #[serde(default)]
     pub produced: Vec<ProducedPart>,
 }
@@ -65,8 +66,8 @@ pub struct Transaction {
     has_unclear_step: bool,
 }
 
-/// The body of a request that begins a transaction. With a `Step` (the writes), it is the body of an `execute` request,
-/// which also commits.
+/// The body of a request that begins a transaction. `Client::execute` uses the same body with the writes included, to
+/// begin, write and commit in one request.
 #[derive(Serialize)]
 struct Begin<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -123,8 +124,8 @@ impl Client {
         Ok(committed)
     }
 
-    /// Begins a transaction that spans several requests. If a response is lost, the empty transaction that the attempt
-    /// created is left to time out.
+    /// Begins a transaction that spans several requests. If a response is lost, an unused, empty transaction can remain
+    /// on the server until it times out.
     ///
     /// # Errors
     /// Fails with `producer-fenced`. The common request errors also apply.

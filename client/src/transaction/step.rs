@@ -9,9 +9,11 @@ use crate::produce::RecordPosition;
 use crate::record::NewRecord;
 use crate::transport::call::HttpResponse;
 
-/// Everything that one request adds to a transaction: records for any topics, one group's offsets, and one queue's
-/// acknowledgements. Each method call that adds records creates a *part*. In an error, `pointer` identifies a part by
-/// its index, such as `/produce/2`.
+/// The writes that one request adds to a transaction: records for any topics, one group's offsets, and one queue's
+/// acknowledgements.
+///
+/// If the server rejects records, the error's `pointer` says which ones. For example, `/produce/2` means the records of
+/// the third `produce` or `produce_at` call.
 #[derive(Debug, Clone, Default, Serialize)]
 #[must_use]
 pub struct Step {

@@ -48,9 +48,11 @@ pub(crate) fn is_encrypted(url: &Url) -> bool {
     url.scheme() == "https"
 }
 
-/// Whether a client configured with `servers` may connect directly to the address that a `node` advertises. It may if
-/// all addresses use TLS, or if none does and no configured address has a path prefix. Any other combination suggests a
-/// proxy, which requests and their headers must not bypass.
+/// Whether the client may connect directly to the address that a `node` advertises. It must not if the configured
+/// `servers` appear to be a proxy, which it would bypass.
+///
+/// A proxy is assumed if a configured address differs from the node's in its use of TLS. Without TLS, a path prefix in
+/// a configured address also indicates a proxy.
 pub(crate) fn is_direct(servers: &[Url], node: &Url) -> bool {
     servers
         .iter()

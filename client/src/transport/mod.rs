@@ -31,9 +31,9 @@ use crate::auth::token_source::{Issued, TokenSource};
 use crate::error::{Error, Problem, RETRY_AFTER_FIELD};
 
 const METADATA_VERSION: &str = "metadata-version";
-/// How long the client keeps sending the highest `Metadata-Version` that it has seen, which makes a node wait until its
-/// own metadata is that recent. The time is limited because a new cluster at the same address might never reach that
-/// version.
+/// How long the client remembers the highest `Metadata-Version` that it has seen. Requests carry that version, and a
+/// node waits until its own metadata has caught up. The version must expire, because a new cluster at the same address
+/// might never reach it.
 const VERSION_AGE_MAX: Duration = Duration::from_secs(10);
 /// The timeout for a new connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,6 +75,8 @@ pub(crate) fn http_builder(servers: &[Url], certificates: &Certificates) -> Resu
 }
 
 impl Transport {
+    /// Creates the HTTP layer for the given server addresses.
+    ///
     /// # Errors
     /// [`Error::Address`] for an invalid address, [`Error::Input`] for invalid `certificates`.
     pub(crate) fn new(
@@ -185,7 +187,7 @@ impl Transport {
         self.with_token(call, |token| self.send_once_to(server, call, true, token)).await
     }
 
-    /// Sends `call` to `server` only, which need not lead the partition.
+    /// Sends a read request to the follower replica at `server`, without trying other servers.
     pub(crate) async fn send_to_follower(&self, server: &Url, call: &Call) -> Result<HttpResponse, Error> {
         self.with_token(call, |token| self.send_once_to(server, call, false, token)).await
     }

@@ -221,10 +221,10 @@ impl Router {
         Ok((described, nodes.items))
     }
 
-    /// Sends `call` to the partition's leader, or to any server if the leader is unknown.
+    /// Sends a request to the partition's leader, or to any server if the leader is unknown.
     ///
-    /// If the node is unreachable or no longer the leader, the request had no effect and is sent once more, to the new
-    /// leader. If the leader does not respond, the request fails, and the next request refreshes the route first. The
+    /// If the connection cannot be opened or the node is no longer the leader, the request is retried once on the new
+    /// leader. A request that was sent but got no response fails, and the next request looks up the leader again. The
     /// request's timeout covers all these steps.
     pub(crate) async fn send_to_leader(&self, topic: &str, partition: u32, call: &Call) -> Result<HttpResponse, Error> {
         let limit = self.transport.timeout_of(call);
@@ -333,8 +333,11 @@ fn reaction(error: &Error, had_leader: bool) -> RetryAction {
     }
 }
 
-/// Chooses the server for a redirected request: the new leader, or any server if the leader is unchanged but
-/// unreachable. Returns `None` if the leader is unchanged and has rejected the request.
+/// Chooses where to retry a failed request, given the partition's leader `before` and after (`now`) a metadata refresh.
+///
+/// - `Some(now)`: the leader has changed, so retry there.
+/// - `Some(None)`: the same leader is unreachable, so retry on any server.
+/// - `None`: the same leader rejected the request, so do not retry.
 fn redirect<'u>(error: &Error, before: Option<&'u Url>, now: Option<&'u Url>) -> Option<Option<&'u Url>> {
     match (before == now, error) {
         (false, _) => Some(now),

@@ -72,7 +72,7 @@ impl Renewal {
     }
 }
 
-/// Written by hand, because the stream's buffers can contain a token.
+/// Formats the socket without its buffers, because they can contain a token.
 impl std::fmt::Debug for Socket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Socket")

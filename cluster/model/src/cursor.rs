@@ -30,9 +30,9 @@ pub struct LogPosition {
     pub next_offset: Offset,
     /// The leader epoch in which the reader reached this offset.
     pub epoch: LeaderEpoch,
-    /// Compaction can remove tombstones below this offset without affecting this reader: it either never received the
-    /// deleted values, or has already been told of the removal. If a later tombstone is removed before the reader gets
-    /// it, the reader is notified of a gap.
+    /// Used to detect that the reader has missed a deletion. If compaction removes a tombstone at or above this offset
+    /// before the reader gets it, the reader is notified. Tombstones below it do not matter: the reader never received
+    /// the deleted values, or has already been notified.
     pub tombstone_horizon: Offset,
 }
 
@@ -58,7 +58,7 @@ impl GapReason {
     }
 }
 
-/// Tells a reader that a partition's log has changed in a way that affects it.
+/// A notice to a reader that retention, truncation or compaction has removed records that affect it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap {
     pub partition: TopicPartition,
@@ -69,7 +69,8 @@ pub struct Gap {
     pub reason: GapReason,
 }
 
-/// A cursor whose positions have been mapped to the topic's current logs.
+/// A decoded cursor. If the topic was restored from a backup since the cursor was issued, its positions have been
+/// translated to the restored logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResumedCursor {
     pub cursor: TopicCursor,
@@ -217,8 +218,8 @@ pub fn take(rest: &mut &[u8]) -> Result<u64, InvalidCursor> {
     Err(InvalidCursor)
 }
 
-/// Encodes a tombstone horizon (the offset below which the reader needs no tombstones) relative to `next`. A horizon
-/// that the reader has already passed is irrelevant, and is decoded as 0.
+/// Encodes a reader's tombstone horizon, the offset below which compaction may remove tombstones without affecting the
+/// reader. It is stored as a distance from `next`. A horizon that the reader has already passed is decoded as 0.
 pub fn put_horizon(bytes: &mut Vec<u8>, horizon: Offset, next: Offset) {
     put(bytes, horizon.get().saturating_sub(next.get()));
 }

@@ -82,8 +82,8 @@ pub struct LogState {
     /// The offset from which the log has only transaction markers and aborted records, up to `last_stable`. A
     /// `read_committed` reader that gets here can skip to `last_stable`.
     pub batches_end: Offset,
-    /// The offset at which a reader starts if it asks for `latest`: the last stable offset, or the value that it will
-    /// have once a new leader has established its high watermark.
+    /// The offset at which a reader starts if it asks for `latest`. This is normally the last stable offset. Just after
+    /// a leader change, it is the value that the last stable offset will have once the high watermark has caught up.
     pub latest_start: Offset,
     /// Whether the high watermark may be too low after a leader change: an earlier leader may have acknowledged records
     /// above it.
@@ -98,8 +98,8 @@ pub struct LogState {
 }
 
 impl LogState {
-    /// A placeholder state for a partition whose leader in `epoch` is gone. It has no records, and its generation
-    /// matches no real log.
+    /// A placeholder with all offsets at 0, for a partition whose leader in `epoch` is gone. It never counts as the
+    /// same version of the log as a real state.
     pub fn unknown(epoch: LeaderEpoch) -> Self {
         let zero = Offset::ZERO;
         Self {
@@ -156,7 +156,8 @@ impl LogState {
     }
 }
 
-/// The states of several logs that were requested together. Entries with an error are not sent to other nodes.
+/// The offsets and leader epochs of several partitions, or for each the error that prevented fetching them. The errors
+/// are omitted when this is sent to another node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<(TopicPartition, LogState)>", into = "Vec<(TopicPartition, LogState)>")]
 pub struct LogStates(pub BTreeMap<TopicPartition, Result<LogState, Error>>);
@@ -175,7 +176,8 @@ impl LogStates {
         self.get(&TopicPartition { topic: topic.clone(), partition })
     }
 
-    /// Like [`LogState::resume_at`]. Returns the offset unchanged if the log's state is unavailable.
+    /// The offset at which a reader continues in a partition: its own offset, or a lower one if the log was truncated
+    /// (see [`LogState::resume_at`]). Returns the offset unchanged if the log's state is unavailable.
     pub fn resume_at(
         &self,
         topic: &TopicName,

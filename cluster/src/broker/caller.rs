@@ -46,7 +46,7 @@ struct State {
     identity: Arc<Identity>,
     /// Detects a metadata change since the last check without taking a lock, because one request makes several checks.
     metadata: watch::Receiver<VersionedImage>,
-    /// The revision of the accounts (users, keys and ACLs) from which `permissions` was derived.
+    /// The revision of the cluster's users, API keys and ACLs from which `permissions` was computed.
     revision: Revision,
     /// The client's cached permissions; `None` if its credential was revoked.
     permissions: Option<Permissions>,
@@ -130,7 +130,7 @@ impl Caller {
 }
 
 impl State {
-    /// Recomputes the permissions if the accounts' revision has changed.
+    /// Recomputes the client's cached permissions if the cluster's accounts (users, API keys and ACLs) have changed.
     #[cold]
     fn refresh(&mut self, host: Option<IpAddr>, context: Context<'_>) {
         let accounts = Arc::clone(&self.metadata.borrow_and_update().image.accounts);

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 pub(crate) struct Changes {
     /// Notified when a topic is created, changed or deleted.
     pub(crate) topics: watch::Sender<()>,
-    /// Notified when the accounts have a new revision, which means that a client's permissions may have changed.
+    /// Notified when the accounts (users, API keys and ACLs) change, so that clients' permissions can be checked again.
     pub(crate) permissions: watch::Sender<()>,
 }
 

@@ -59,8 +59,9 @@ impl Broker {
         first
     }
 
-    /// Raises a partition's tombstone horizon, the offset after the last removed tombstone. Returns whether all online
-    /// nodes know the new horizon, which they need in order to report a gap to a reader that missed a tombstone.
+    /// Raises a partition's tombstone horizon, the offset after the last tombstone that compaction has removed. Nodes
+    /// use the horizon to warn readers that have missed a tombstone. Returns whether all online nodes know the new
+    /// value.
     pub(super) async fn announce_horizon(
         self,
         topic: Arc<Topic>,

@@ -15,17 +15,18 @@ use crate::membership::reports::{NodeReport, Reports, cut_from};
 
 /// The longest time between two updates of this node's health report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// A fault's detail text is truncated to this many characters in a report.
+/// The maximum length of one problem's description in a health report. Longer text is truncated.
 const DETAIL_CHARACTERS_MAX: usize = 500;
 
 impl Broker {
-    /// Returns the health report of the whole cluster, which lists its current faults.
+    /// Returns the whole cluster's current health problems, such as offline partitions and full disks.
     pub fn health(&self) -> Health {
         let (faults, unlisted) = self.all_faults();
         Health::of(faults, unlisted)
     }
 
-    /// The faults that affect a topic: its partitions' faults, and node-wide faults on nodes that host its replicas.
+    /// Returns the health problems of a topic's partitions, and node-wide problems (such as a full disk) on the nodes
+    /// that host its replicas.
     pub fn topic_health(&self, topic: &Topic) -> Health {
         let has_replica = |node: NodeId| topic.partitions.iter().any(|state| state.replicas.contains(&node));
         let (mut faults, _) = self.all_faults();
@@ -43,7 +44,8 @@ impl Broker {
         Health::of(faults, others.fold(0, |sum: usize, (_, report)| sum.saturating_add(report.unlisted_faults)))
     }
 
-    /// Returns all known faults, and the number of additional faults that did not fit into the nodes' reports.
+    /// Returns the cluster's known health problems, and the number of further problems that did not fit into the nodes'
+    /// health reports.
     pub(crate) fn all_faults(&self) -> (Vec<Fault>, usize) {
         let image = self.metadata().image;
         let mut faults = self.local_faults();
@@ -58,7 +60,8 @@ impl Broker {
         (faults, unlisted)
     }
 
-    /// This node's faults, and the faults that are visible in the metadata.
+    /// Lists this node's health problems, such as a failed log or a full disk. Also lists partitions anywhere in the
+    /// cluster that have no leader or too few in-sync replicas.
     fn local_faults(&self) -> Vec<Fault> {
         if let Some(controller) = self.controller() {
             let faults = self.partitions().faults();

@@ -49,9 +49,8 @@ impl MarkerSender {
         }
     }
 
-    /// Records the time at which each node is fenced. A fenced node may serve stale reads for a short period, and a
-    /// transaction commit that it may have missed does not count as visible during that period. Without this task, the
-    /// period would be measured from the next commit instead of from the fencing.
+    /// Records when the controller fences each node. A fenced node may serve stale reads for a short period after that
+    /// time. A transaction commit that the node may have missed is not reported as visible until the period is over.
     pub(crate) async fn watch_fences(self) {
         let mut metadata = self.quorum.watch();
         metadata.mark_changed();
@@ -60,8 +59,8 @@ impl MarkerSender {
         }
     }
 
-    /// Whether a recently fenced replica, which may lack the latest marker, could still be serving the partition's
-    /// readers.
+    /// Whether one of the partition's replicas was fenced so recently that it may still be serving readers, without
+    /// having the latest transaction marker.
     fn has_stale_replica(&self, of: &PartitionRef) -> bool {
         let mut fences = self.fences.lock();
         let image = Arc::clone(&self.quorum.watch().borrow().image);
@@ -77,7 +76,8 @@ impl MarkerSender {
         move |ending| self.clone().carry_out(ending).boxed()
     }
 
-    /// Makes one attempt to send a marker. The receipt says whether the records below `visible_at` are now readable.
+    /// Makes one attempt to send a commit or abort marker to a partition. The result says whether the records below
+    /// offset `visible_at` are now readable.
     pub(crate) async fn send(
         &self,
         of: &PartitionRef,
@@ -99,11 +99,11 @@ impl MarkerSender {
         Ok(MarkerReceipt { has_ended, is_visible: true })
     }
 
-    /// Retries a marker until it is acknowledged or its topic is deleted. Returns whether the records are visible.
+    /// Sends a commit or abort marker to a partition, retrying until it is acknowledged or the topic is deleted.
+    /// Returns whether the records below offset `visible_at` are readable.
     ///
-    /// With stale metadata, a commit marker can miss a new topic, or reach a former leader that never saw the batches.
-    /// A commit marker that finds no open transaction therefore counts as delivered only after the metadata is known to
-    /// be current.
+    /// If a commit marker finds no topic or no open transaction, this node's metadata may be stale. The node then
+    /// refreshes its metadata and sends the marker again.
     pub(crate) async fn deliver(&self, of: &PartitionRef, marker: Marker, visible_at: Option<Offset>) -> bool {
         let mut retry = Retry::new();
         let mut may_end_nothing = marker.may_be_lost();

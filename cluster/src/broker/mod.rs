@@ -218,8 +218,8 @@ impl Broker {
     }
 
     /// Handles a replication request from a node that follows partitions led by this node.
-    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerBody {
-        self.inner.partitions.answer_peer(request).await
+    pub(crate) async fn handle_peer_request(&self, request: &PeerRequest) -> PeerBody {
+        self.inner.partitions.handle_peer_request(request).await
     }
 
     /// Reports which partitions of a topic this node leads, now and after each change. The topic need not exist yet.
@@ -273,8 +273,9 @@ impl Broker {
         &self.inner.fetch_context.node_lease
     }
 
-    /// Waits until this node's partitions reflect metadata `version`, and then up to 500 ms until all online nodes have
-    /// that version. A client can then use the change through any node.
+    /// Waits until a metadata change has spread, so that a client can use it through any node. First waits until this
+    /// node's partitions have applied metadata `version`. Then waits up to 500 ms for the other online nodes to receive
+    /// it.
     pub(crate) async fn spread(&self, version: u64) {
         self.partitions().wait_for_version(version).await;
         if let Some(controller) = self.controller() {
@@ -303,11 +304,11 @@ impl Broker {
     }
 
     /// Handles a request that another node has forwarded for a client. The request is never forwarded again.
-    pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
+    pub(crate) async fn handle_forwarded_request(&self, request: &PeerRequest) -> PeerResponse {
         let result = match request.kind {
-            Kind::Group => self.groups().answer_peer(request).await,
-            Kind::Transaction => self.transactions().answer_peer(request).await,
-            Kind::Queue => self.queues().answer_peer(request).await,
+            Kind::Group => self.groups().handle_peer_request(request).await,
+            Kind::Transaction => self.transactions().handle_peer_request(request).await,
+            Kind::Queue => self.queues().handle_peer_request(request).await,
             _ => self.leaders().answer(request).await,
         };
         PeerResponse { from: self.partitions().links().node(), result }
@@ -348,7 +349,7 @@ impl Broker {
         &self.inner.transactions
     }
 
-    /// The indexes that map each key to its latest record.
+    /// The in-memory indexes that map each record key to the offset of its latest record.
     pub(crate) fn key_indexes(&self) -> &KeyIndexes {
         &self.inner.key_indexes
     }

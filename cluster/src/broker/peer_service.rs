@@ -41,9 +41,9 @@ impl PeerService {
         let request = PeerRequest::decode(request)?;
         let from = self.controller.identity();
         let response = match (request.kind, self.broker.get()) {
-            (Kind::Replicate, Some(broker)) => return Ok(broker.answer_peer(&request).await),
+            (Kind::Replicate, Some(broker)) => return Ok(broker.handle_peer_request(&request).await),
             (Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, Some(broker)) => {
-                Box::pin(broker.answer_for_client(&request)).await
+                Box::pin(broker.handle_forwarded_request(&request)).await
             }
             // The request is addressed to the partition store, which is not open yet.
             (Kind::Replicate | Kind::Partition | Kind::Group | Kind::Transaction | Kind::Queue, None) => {

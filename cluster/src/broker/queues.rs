@@ -22,9 +22,8 @@ use crate::peer::message::Kind;
 use crate::replica_manager::{Holds, PartitionRegistry};
 use crate::subscription::FetchContext;
 
-/// After a queue coordinator has written a checkpoint of its state to its log, it deletes the earlier records. This is
-/// the maximum number of attempts while an open transaction prevents the deletion. If all fail, the records are deleted
-/// after the next checkpoint.
+/// The maximum number of attempts to delete the records that a checkpoint has made obsolete in a queue coordinator's
+/// log. An open transaction can block the deletion. If all attempts fail, the records stay until the next checkpoint.
 const TRIM_ATTEMPTS: usize = 30;
 const TRIM_PAUSE: Duration = Duration::from_secs(1);
 /// How long retention waits for a queue to report which records it still needs. A queue that does not respond in time
@@ -66,7 +65,8 @@ async fn trim(context: Arc<FetchContext>, Trim { partition, before }: Trim) -> C
     Call::Trimmed
 }
 
-/// The first offsets that a topic's queues still need. A queue that does not respond is assumed to need all records.
+/// Asks the queues that read a topic for the first offset that they still need in each partition, so that retention
+/// keeps those records. A queue that does not respond is assumed to need all records.
 async fn holds(queues: Option<Queues>, image: Arc<MetadataImage>, topic: Arc<Topic>) -> Holds {
     let reads = |queue: &&Arc<QueueDefinition>| {
         queue.settings.topics.contains(&topic.name)

@@ -101,8 +101,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Asks the controller to unfence this node, and returns once it is unfenced. This is safe because a node that sees
-    /// its own fencing has current metadata and can reach the controller.
+    /// Asks the controller to put this fenced node back online, and waits until it has done so.
     async fn unfence(&self, lost: Vec<PartitionId>) -> Result<(), Error> {
         while let Some(node) = self.own_node().filter(|node| node.state == NodeState::Fenced) {
             if node.process != self.inner.process {
@@ -207,7 +206,8 @@ impl Broker {
         }
     }
 
-    /// Re-replicates damaged replicas. This waits for the disk, so it runs separately from [`Broker::resign`].
+    /// Discards this node's damaged replicas so that they are copied again from their leaders. This is a separate task
+    /// because it waits for the disk.
     async fn replace_damaged(self) {
         loop {
             sleep(RESIGN_INTERVAL).await;

@@ -26,12 +26,13 @@ use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::replica_manager::PartitionRegistry;
 use crate::subscription::FetchContext;
 
-/// How long a call waits for the coordinator task to start after this node has become the partition's leader.
+/// How long a request waits for a coordinator to start after this node has become the leader of the coordinator's
+/// partition.
 const TASK_WAIT: Duration = Duration::from_secs(5);
 
 /// The coordinators of one kind (groups, transactions or queues), one per partition of their internal topic.
 pub(crate) struct Coordinators<M: StateMachine> {
-    /// The request type with which calls to these coordinators are forwarded between nodes.
+    /// The message type with which requests for these coordinators are forwarded between nodes.
     kind: Kind,
     leaders: Arc<Leaders>,
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
@@ -44,7 +45,7 @@ struct Task<M: StateMachine> {
     handle: AbortOnDropHandle<()>,
 }
 
-/// Whether a notification is sent only to the current leader, or is retried with a new leader if leadership changes.
+/// Whether a one-way message to a coordinator is retried on the new node if the coordinator moves.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Recipient {
     PresentLeader,
@@ -80,12 +81,13 @@ impl<M: StateMachine> Coordinators<M> {
         self.tasks.borrow().values().for_each(|task| task.handle.abort());
     }
 
-    /// Whether the metadata names this node as the coordinator of a partition.
+    /// Whether this node runs the coordinator for the internal topic partition `at`, according to the metadata.
     pub(crate) fn is_local(&self, at: &PartitionRef) -> bool {
         self.leaders.of(at).is_ok_and(|leader| self.leaders.is_me(leader.node))
     }
 
-    /// Calls a coordinator on any node. If its partition has no leader, the call waits for an election.
+    /// Sends a request to the coordinator that runs on the leader of partition `at`, and returns its response. If the
+    /// partition has no leader, waits for an election.
     ///
     /// # Errors
     /// Nothing was changed after an error from the state machine, [`Error::Overloaded`] or
@@ -120,7 +122,7 @@ impl<M: StateMachine> Coordinators<M> {
         M::Reply::from_json(reply.json()).map_err(unreadable_reply)
     }
 
-    /// Sends a call without waiting for its response. The call may be lost.
+    /// Sends a request to a coordinator without waiting for its response. The request may be lost.
     pub(crate) fn notify(self: &Arc<Self>, at: &PartitionRef, call: M::Call, recipient: Recipient) {
         if !self.is_local(at) {
             let this = Arc::clone(self);
@@ -136,8 +138,8 @@ impl<M: StateMachine> Coordinators<M> {
         }
     }
 
-    /// Handles a call that another node has forwarded. The call is never forwarded again.
-    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+    /// Handles a coordinator request that another node has forwarded. The request is never forwarded again.
+    pub(crate) async fn handle_peer_request(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
         let ((at, call), _): ((PartitionRef, Box<RawValue>), _) = self.leaders.receive(request).await?;
         let call =
             M::Call::from_json(call.get().as_bytes()).map_err(|error| PeerError::Malformed(error.to_string()))?;
@@ -145,7 +147,7 @@ impl<M: StateMachine> Coordinators<M> {
         Ok(reply(self.call_local(&at, call).await.map(|reply| reply.to_json())))
     }
 
-    /// As [`Coordinators::call_once`], but only if this node is the coordinator.
+    /// Makes one attempt to send a request to a coordinator, which must run on this node.
     pub(crate) async fn call_local(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
         if self.leaders.is_stopping() || !self.leaders.is_me(self.leaders.of(at)?.node) {
             return Err(Error::LeaderUnavailable);
@@ -161,7 +163,7 @@ impl<M: StateMachine> Coordinators<M> {
     }
 }
 
-/// Keeps one task for each partition of the topic `name` that this node leads.
+/// Runs one coordinator task for each partition of the internal topic `name` that this node leads.
 async fn supervise<M: StateMachine>(
     name: TopicName,
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,

@@ -28,7 +28,7 @@ use crate::limits::{Limit, LimitKind};
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
 
-/// The maximum number of calls queued for one coordinator.
+/// The maximum number of requests queued for one coordinator.
 const QUEUE_MAX: usize = 20_000;
 /// The maximum number of requests that a coordinator processes together and writes in one append.
 const BATCH_CALLS: usize = 1_000;
@@ -41,10 +41,11 @@ const BATCH_BYTES: usize = 16 << 20;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a coordinator waits after an error before it reloads its state from the log.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// How long a call waits for its response.
+/// How long a request waits for the coordinator's response.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs a side effect that the state machine has requested, and returns the call that reports the result to it.
+/// A function that does background work for a coordinator's state machine, such as sending transaction markers. Its
+/// result is passed back to the state machine as a request.
 pub(super) type RunEffect<M> =
     Arc<dyn Fn(<M as StateMachine>::Effect) -> BoxFuture<'static, <M as StateMachine>::Call> + Send + Sync>;
 
@@ -56,7 +57,7 @@ struct Queued<M: StateMachine> {
 
 struct Waiter<R> {
     answer: oneshot::Sender<Result<Answer<R>, Error>>,
-    /// Set just before the state machine processes the call.
+    /// Set just before the coordinator processes the request.
     is_begun: Arc<AtomicBool>,
 }
 
@@ -69,7 +70,7 @@ impl<R> Waiter<R> {
     }
 }
 
-/// The handle for sending calls to one partition's coordinator task.
+/// The handle for sending requests to one partition's coordinator task.
 pub(super) struct CallQueue<M: StateMachine>(mpsc::Sender<Queued<M>>);
 
 impl<M: StateMachine> Clone for CallQueue<M> {
@@ -79,7 +80,8 @@ impl<M: StateMachine> Clone for CallQueue<M> {
 }
 
 impl<M: StateMachine> CallQueue<M> {
-    /// Queues a call, and returns its response once the records that it produced are acknowledged.
+    /// Queues a request for the coordinator. Returns the response once the request's writes to the coordinator's log
+    /// are acknowledged.
     pub(super) async fn answer(&self, call: M::Call) -> Result<M::Reply, Error> {
         let (answer, mut result) = oneshot::channel();
         let is_begun = Arc::new(AtomicBool::new(false));
@@ -106,13 +108,13 @@ impl<M: StateMachine> CallQueue<M> {
         }
     }
 
-    /// Queues a call that needs no response. The call is dropped if the queue is full.
+    /// Queues a coordinator request that needs no response. The request is dropped if the queue is full.
     pub(super) fn notify(&self, call: M::Call) {
         let _ = self.0.try_send(Queued { call, waiter: None });
     }
 }
 
-/// Starts the task of a partition that this node leads.
+/// Starts the coordinator task for an internal topic partition that this node leads.
 pub(super) fn start<M: StateMachine>(
     partition: Arc<Partition>,
     context: Arc<FetchContext>,
@@ -189,7 +191,8 @@ impl<M: StateMachine> CoordinatorTask<M> {
         }
     }
 
-    /// Processes the waiting calls, writes their records and sends the responses. Returns false if the write failed.
+    /// Processes the waiting requests, writes their state changes to the coordinator's log, and sends the responses.
+    /// Returns false if the write failed.
     async fn run_batch(&mut self, first: Option<Queued<M>>, queue: &mut mpsc::Receiver<Queued<M>>) -> bool {
         let image = Arc::clone(&self.metadata.borrow_and_update().image);
         let mut batch = self.begin_batch();

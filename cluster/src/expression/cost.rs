@@ -17,10 +17,11 @@ use cel::{Context, DeclarationError, ExecutionError, FunctionContext, IdedExpr};
 const STEPS_MAX: usize = 1_000_000;
 /// The maximum number of bytes that one evaluation may build, read or copy. This includes all its allocations.
 const BYTES_MAX: usize = 64 << 20;
-/// The bytes charged for each list element, map key and map value, in addition to its content.
+/// The overhead, in bytes, that each list element, map key and map value counts against a filter's memory limit.
 pub(super) const ELEMENT_BYTES: usize = 64;
 
-/// The names of the metering functions. They are not valid identifiers, so users cannot call them.
+/// The name of an internal function that a compiled filter calls to count its cost. It is not a valid identifier, so
+/// users cannot call it.
 const OPERAND: &str = "#operand";
 const INDEX: &str = "#index";
 const RANGE: &str = "#range";
@@ -45,7 +46,7 @@ impl Cost {
         self.steps.load(Ordering::Relaxed) > STEPS_MAX || self.bytes.load(Ordering::Relaxed) > BYTES_MAX
     }
 
-    /// Charges for `bytes`. Returns whether the evaluation is still within its limits.
+    /// Adds `bytes` to the filter's cost for this record. Returns whether the cost is still within its limits.
     pub(super) fn add_bytes(&self, bytes: usize) -> bool {
         add(&self.bytes, bytes);
         !self.is_exceeded()
@@ -149,15 +150,15 @@ pub(super) fn count_index(index: &mut IdedExpr) {
     }
 }
 
-/// Rewrites the right operand of `+` to charge for its value. Adding a map to a list appends the map's keys, in the
-/// order in which a loop visits them.
+/// Rewrites the right operand of a filter's `+` so that its size counts against the filter's cost limit.
 pub(super) fn count_addend(addend: &mut IdedExpr) {
     if !matches!(addend.expr, Expr::Literal(_) | Expr::List(_)) {
         count_range(addend, 0);
     }
 }
 
-/// Wraps a loop's `range` in a metering call that adds its size, and `steps` per iteration, to the filter's cost.
+/// Rewrites the list or map that a filter loops over, so that the loop counts against the filter's cost limit. The cost
+/// is the collection's size, plus `steps` for each iteration.
 pub(super) fn count_range(range: &mut IdedExpr, steps: usize) {
     let steps = LiteralValue::Int(i64::try_from(steps).unwrap_or(i64::MAX).into());
     wrap(range, RANGE, Some(IdedExpr { id: 0, expr: Expr::Literal(steps) }));

@@ -8,11 +8,12 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 
 use super::cost::{Cost, ELEMENT_BYTES};
 
-/// The bytes charged for each JSON object: the size of the smallest hash table, which even one field needs.
+/// The overhead, in bytes, that each JSON object counts against a filter's memory limit. It is the size of the smallest
+/// hash table.
 const OBJECT_BYTES: usize = 4 * ELEMENT_BYTES;
 
-/// Parses the whole value, or only the given `fields` of an object. Returns `None` if the bytes are not JSON, or if
-/// their lists and objects, which take many times the memory of their text, exceed the `cost` limit.
+/// Parses a record's JSON value for a filter. If `fields` is given, only those fields of an object are kept. Returns
+/// `None` if the bytes are not JSON, or if the parsed value would exceed the filter's memory limit.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>, cost: &Cost) -> Option<Value> {
     let mut reader = serde_json::Deserializer::from_str(std::str::from_utf8(bytes).ok()?);
     let value = Reader { wanted: fields.map_or(Wanted::All, Wanted::Fields), cost }.deserialize(&mut reader).ok()?;
@@ -25,7 +26,7 @@ enum Wanted<'a> {
     All,
     /// If the JSON value is an object, only the listed fields are built. Any other value is built in full.
     Fields(&'a [String]),
-    /// The value is only validated, and the result is a placeholder.
+    /// The parser checks the JSON syntax, but returns a placeholder instead of building the value.
     Nothing,
 }
 

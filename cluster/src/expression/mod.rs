@@ -60,7 +60,8 @@ pub struct Expression {
     pattern_bytes: usize,
     folded_classes: usize,
     cost: Arc<Cost>,
-    /// Held during an evaluation, because the cost and the patterns belong to one record at a time.
+    /// Allows only one evaluation at a time, because evaluations share the cost counters and the regular expression
+    /// caches.
     evaluating: Mutex<()>,
 }
 
@@ -166,7 +167,9 @@ impl Expression {
                 count_range(&mut each.iter_range, 1 + round);
                 Vec::new()
             }
-            Expr::Struct(_) | Expr::Unspecified => return Err("filters do not support message types".to_owned()),
+            Expr::Struct(_) | Expr::Unspecified => {
+                return Err("filters do not support message types (the CEL syntax `Name{field: value}`)".to_owned());
+            }
         };
 
         for (place, child) in children.into_iter().enumerate() {

@@ -47,7 +47,8 @@ impl NeededText {
         is_of_value.then(|| Self::Text { text: Box::new(finder(spell(literal.inner()))), names })
     }
 
-    /// Whether the expression is certainly not true for this value.
+    /// Whether a text search of the record's `value`, without parsing it, proves that the record does not match the
+    /// filter.
     pub(super) fn rules_out(&self, value: &[u8]) -> bool {
         // A value with JSON escapes could contain the string in escaped form.
         self.is_missing_in(value) && memchr::memchr(b'\\', value).is_none()

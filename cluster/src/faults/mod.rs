@@ -19,15 +19,16 @@ use tidegate_model::metadata::image::{MetadataImage, PartitionState};
 use tidegate_model::metadata::name_nodes;
 use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPartition};
 
-/// The kinds of fault, ordered from most to least severe.
+/// The kinds of health problem that are reported to operators, ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
-    /// The voters have not renewed the node's lease, so the node serves no requests.
+    /// The node serves no requests, because the metadata quorum has not renewed its lease (its permission to serve
+    /// clients).
     NodeLeaseExpired,
     /// Two nodes have different metadata at the same metadata version.
     MetadataDiffers,
-    /// The node cannot reach a controller, so no leaders are elected and other nodes' faults are unknown.
+    /// The node cannot reach a controller, so no leaders are elected and the other nodes' health is unknown.
     NoController,
     /// Another node does not respond but is not fenced yet, so its partitions are waiting for it.
     NodeUnresponsive,
@@ -140,7 +141,8 @@ impl FaultKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub kind: FaultKind,
-    /// The node that has the fault; `None` if the fault was derived from the metadata.
+    /// The node that has the problem; `None` for a problem found in the cluster metadata, such as a partition without a
+    /// leader.
     pub node: Option<NodeId>,
     /// The affected partition; `None` if the whole node is affected.
     pub partition: Option<TopicPartition>,
@@ -150,17 +152,18 @@ pub struct Fault {
     pub detail: String,
 }
 
-/// The faults of the cluster, or of one topic.
+/// The current health problems of the cluster or of one topic, such as offline partitions and full disks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Health {
-    /// The faults, the worst first, at most [`FAULTS_SHOWN`].
+    /// The health problems, most severe first. At most [`FAULTS_SHOWN`] are listed.
     pub faults: Vec<Fault>,
-    /// The number of all faults, including those that are not listed.
+    /// The total number of health problems, including those that did not fit into `faults`.
     pub fault_count: usize,
 }
 
 impl Health {
-    /// Lists the most severe of `faults`. `unlisted` is the number of additional faults that are only counted.
+    /// Builds a health report that lists the most severe of the given problems. `unlisted` is the number of further
+    /// problems, which is added to the report's total.
     pub(crate) fn of(mut faults: Vec<Fault>, unlisted: usize) -> Self {
         faults.sort_by(|a, b| (a.kind, &a.partition, a.node).cmp(&(b.kind, &b.partition, b.node)));
         let fault_count = faults.len().saturating_add(unlisted);
@@ -209,7 +212,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct State {
     partitions: BTreeMap<(FaultKind, TopicId, PartitionIndex), Entry>,
-    /// The faults that affect the whole node rather than one partition.
+    /// The health problems that affect the whole node, such as a full disk.
     node: BTreeMap<FaultKind, NodeEntry>,
 }
 
@@ -219,7 +222,7 @@ struct NodeEntry {
     cause: String,
 }
 
-/// All faults of this node.
+/// Tracks this node's current health problems (faults), such as failed logs and a full disk.
 #[derive(Debug)]
 pub(crate) struct Faults {
     clock: Arc<dyn Clock>,
@@ -235,29 +238,30 @@ impl Faults {
         self.state.lock()
     }
 
-    /// Creates the handle with which one partition raises and clears its faults.
+    /// Creates the handle with which one partition reports and clears its health problems.
     pub(crate) fn reporter(self: &Arc<Self>, topic: TopicId, partition: TopicPartition) -> Reporter {
         Reporter { faults: Arc::clone(self), topic, partition }
     }
 
-    /// Removes the faults of a deleted topic.
+    /// Removes a deleted topic's problems from the health report.
     pub(crate) fn forget(&self, topic: TopicId) {
         self.lock().partitions.retain(|(_, id, _), _| *id != topic);
     }
 
-    /// Removes the faults of this kind, except those of the given partitions. Returns how many are left.
+    /// Clears one kind of health problem from all partitions except the given ones. Returns how many partitions still
+    /// have it.
     pub(crate) fn retain(&self, kind: FaultKind, partitions: &BTreeSet<(TopicId, PartitionIndex)>) -> usize {
         let mut state = self.lock();
         state.partitions.retain(|(of, topic, partition), _| *of != kind || partitions.contains(&(*topic, *partition)));
         state.partitions.keys().filter(|(of, ..)| *of == kind).count()
     }
 
-    /// Whether a partition has a fault of this kind.
+    /// Whether a partition currently has this kind of health problem.
     pub(crate) fn has(&self, kind: FaultKind, topic: TopicId, partition: PartitionIndex) -> bool {
         self.lock().partitions.contains_key(&(kind, topic, partition))
     }
 
-    /// The partitions that have a fault of this kind.
+    /// The partitions that currently have this kind of health problem.
     pub(crate) fn partitions_with(&self, kind: FaultKind) -> Vec<(TopicId, PartitionIndex)> {
         self.lock()
             .partitions
@@ -267,7 +271,7 @@ impl Faults {
             .collect()
     }
 
-    /// Raises a node-wide fault with this cause, or clears it if `cause` is `None`.
+    /// Reports a node-wide health problem, such as a full disk, or clears it if `cause` is `None`.
     pub(crate) fn set(&self, kind: FaultKind, cause: Option<String>) {
         let faults = &mut self.lock().node;
         let since = faults.remove(&kind).map(|entry| entry.since);
@@ -275,7 +279,8 @@ impl Faults {
             .extend(cause.map(|cause| (kind, NodeEntry { since: since.unwrap_or_else(|| self.clock.wall()), cause })));
     }
 
-    /// Recomputes from `image` the faults that are derived from the metadata.
+    /// Updates the health report with the partitions that have no leader or too few in-sync replicas in the metadata
+    /// `image`.
     pub(crate) fn set_shown_by(&self, image: &MetadataImage) {
         let now = self.clock.wall();
         let mut state = self.lock();
@@ -300,7 +305,7 @@ impl Faults {
         }
     }
 
-    /// Whether a partition that has a leader is online, read-only or offline, according to its faults.
+    /// Whether a partition that has a leader is online, read-only or offline, judging by its reported health problems.
     pub(crate) fn availability(&self, topic: TopicId, partition: PartitionIndex) -> Availability {
         if self.has(FaultKind::PartitionOffline, topic, partition) {
             Availability::Offline
@@ -311,7 +316,7 @@ impl Faults {
         }
     }
 
-    /// Lists this node's faults and the faults of the topics in the metadata `image`. `me` is this node's id.
+    /// Lists the health problems of this node (`me`) and of the topics that exist in the metadata `image`.
     pub(crate) fn list(&self, image: &MetadataImage, me: NodeId) -> Vec<Fault> {
         let state = self.lock();
         // Compaction may report a fault of a topic that was deleted meanwhile.
@@ -374,7 +379,7 @@ fn why_no_leader(partition: &PartitionState) -> String {
     }
 }
 
-/// Reports the faults of one partition.
+/// The handle with which one partition reports its health problems, such as a failed disk write.
 #[derive(Debug, Clone)]
 pub(crate) struct Reporter {
     faults: Arc<Faults>,
@@ -383,8 +388,8 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    /// Adds a fault to the partition. If the partition already has a fault of this kind, only its `detail` is updated.
-    /// Returns whether the fault is new or its `detail` has changed.
+    /// Reports a health problem of the partition. If this kind of problem is already reported, only its `detail` is
+    /// updated. Returns whether anything changed.
     pub(crate) fn raise(&self, kind: FaultKind, detail: String) -> bool {
         let since = self.faults.clock.wall();
         let mut state = self.faults.lock();
@@ -399,12 +404,12 @@ impl Reporter {
         is_new
     }
 
-    /// Removes a fault from the partition.
+    /// Marks one kind of health problem as resolved for this partition.
     pub(crate) fn clear(&self, kind: FaultKind) {
         self.faults.lock().partitions.remove(&(kind, self.topic, self.partition.partition));
     }
 
-    /// Removes all faults from the partition.
+    /// Marks all of the partition's health problems as resolved.
     pub(crate) fn clear_all(&self) {
         let partitions = &mut self.faults.lock().partitions;
         partitions.retain(|(_, topic, partition), _| (*topic, *partition) != (self.topic, self.partition.partition));

@@ -151,9 +151,11 @@ impl OwnPartitions {
         if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
-    /// Serves a read from this node's replica, if it has the records, to avoid a request to the leader. The leader of
-    /// `epoch` must have reported a high watermark of at least `range.to`. A replica that ends before `markers_end` is
-    /// not used, because it may lack abort markers and would then return aborted records.
+    /// Reads from this node's replica, to avoid a request to the leader. Returns `None` if the replica cannot serve the
+    /// read.
+    ///
+    /// The leader of `epoch` must have reported a high watermark of at least `range.to`. For a `read_committed` read,
+    /// the replica must also have reached offset `markers_end`, so that it knows which transactions were aborted.
     pub(super) async fn read_replica(
         &self,
         of: &PartitionRef,

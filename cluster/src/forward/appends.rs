@@ -40,8 +40,8 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct QueueId {
     of: PartitionRef,
-    /// Set for an append that arrived after a later sequence from the same producer. It needs its own queue, because
-    /// the leader holds the later sequence until this append arrives.
+    /// Set if this queue is for an append that its producer's later append has overtaken. The leader makes the later
+    /// append wait for this one, so this one must not queue behind it.
     overtaken: Option<OutOfOrderAppend>,
 }
 
@@ -55,8 +55,8 @@ struct OutOfOrderAppend {
 #[derive(Debug)]
 pub(crate) struct AppendQueues {
     leaders: Arc<Leaders>,
-    /// The capacity of all queues together: half of the node's limit. The other half stays free for appends that other
-    /// nodes forward to this node.
+    /// The combined capacity of all forwarding queues, which is half of the node's limit on appends. The other half
+    /// stays free for appends that other nodes forward to this node.
     all: QueueCapacity,
     /// The part of the forwarding capacity that each leader's appends may use, so that an unresponsive leader cannot
     /// use it all. All leaderless partitions count as one leader.
@@ -261,9 +261,9 @@ impl AppendQueues {
         })
     }
 
-    /// Reserves capacity for one append in the part of the forwarding limit that belongs to `leader`. With `None`, it
-    /// uses the part that all leaderless partitions share. Appends for a dead leader can fill only these two parts, so
-    /// forwarding to other leaders continues.
+    /// Reserves capacity for one append that is to be forwarded to `leader`. Each leader has its own limit, so that a
+    /// dead leader cannot block forwarding to the others. `None` selects the limit that all leaderless partitions
+    /// share.
     fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
         let parts = if leader.is_some() { 2 } else { 4 };
         let new = || QueueCapacity {

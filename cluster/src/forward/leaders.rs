@@ -28,8 +28,8 @@ use crate::replica_manager::PartitionRegistry;
 
 /// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
-/// If the leader changes during a forwarded request, the sender keeps waiting for the old leader's response until that
-/// node is fenced or `HAND_OVER_MAX` has passed, and then for this much longer.
+/// The extra time for which a forwarded request waits for a replaced leader's response. It starts when the old leader
+/// is fenced or its time to transfer the leadership (`HAND_OVER_MAX`) runs out.
 const FORMER_LEADER_WAIT: Duration = Duration::from_millis(250);
 /// How long a node that receives a forwarded request waits to catch up with the sender's metadata version. After that,
 /// it continues with the metadata that it has.
@@ -143,8 +143,8 @@ impl Leaders {
         leader_in(&self.metadata.borrow().image, partition)
     }
 
-    /// Sends a request to a partition's leader, which may be this node. The request is retried as long as it has no
-    /// effect for lack of a leader. If `is_repeatable` is set, it is also retried when its response is lost.
+    /// Sends a request to a partition's leader, which may be this node. Retries if no leader was available to handle
+    /// it. If `is_repeatable` is set, also retries when the response is lost.
     ///
     /// # Errors
     /// As [`Leaders::of`] and [`Leaders::call_node`].
@@ -235,7 +235,8 @@ impl Leaders {
         Ok(receipt)
     }
 
-    /// Like [`Leaders::call`], but without retries. Both the request and the response can carry record batches.
+    /// Sends a request to a partition's leader once, without retries. Both the request and the response can carry
+    /// record batches.
     pub(super) async fn call_once<T: DeserializeOwned>(
         &self,
         of: &PartitionRef,

@@ -64,8 +64,8 @@ impl Logs {
         Self { leaders, quorum, routed: Arc::default() }
     }
 
-    /// Fetches the offsets and leader epochs of partitions, with one request per leader. Every record that was
-    /// acknowledged before this call is below [`LogState::known_end`].
+    /// Fetches the offsets and leader epochs of partitions, with one request per leader. The end offset in
+    /// [`LogState::known_end`] covers every record that was acknowledged earlier.
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, leader_wait: LeaderWait) -> LogStates {
         let mut states = LogStates::default();
         let mut retry = Retry::new();
@@ -86,9 +86,9 @@ impl Logs {
         }
     }
 
-    /// Fetches the offsets and leader epochs of a reader's partitions. In a multi-node cluster, a partition is reported
-    /// as unavailable if the reader has `seen` a later offset or leader epoch than the leader has, because that leader
-    /// may have been replaced.
+    /// Fetches the offsets and leader epochs of a reader's partitions. If the reader has already `seen` a later offset
+    /// or epoch than a leader reports, that leader may have been replaced. In a multi-node cluster, its partition is
+    /// then reported as unavailable.
     pub(crate) async fn describe_for(
         &self,
         wanted: Vec<TopicPartition>,
@@ -211,8 +211,8 @@ impl Logs {
         Some((Log::Routed(self.routed.begin(&self.leaders, of, &LogState::unknown(epoch))), epoch))
     }
 
-    /// Like [`Logs::await_leader`], for a partition whose leader cannot open its log. The log appears empty until the
-    /// leader has opened it.
+    /// Returns a read handle for a partition whose leader currently cannot open its log. The log appears empty until
+    /// the leader has opened it.
     pub(crate) fn await_opening(&self, partition: &TopicPartition) -> Result<(Log, LeaderEpoch), Error> {
         let of = self.leaders.find(partition)?;
         let before = LeaderEpoch::new(state_in(&self.leaders.metadata.borrow().image, &of)?.leader_epoch.get() - 1);
@@ -265,8 +265,8 @@ impl Log {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
-    /// The log's generation (its leader epoch and number of repairs), or `None` if it is unknown. Within one
-    /// generation, the record at an offset never changes.
+    /// Identifies the log's current contents by its leader epoch and the number of times that a disk repair has
+    /// shortened it. While this value is unchanged, so is the record at each offset. `None` if it is unknown.
     pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             Self::Local(partition) => {

@@ -41,9 +41,8 @@ pub(super) struct Envelope<C> {
 pub(crate) enum PartitionCall {
     /// Returns the offsets and leader epochs of each partition, or an error for that partition.
     Describe { partitions: Vec<PartitionRef> },
-    /// A long poll that returns the log's state once its generation, log start offset or high watermark has advanced
-    /// past the given value, or after 5 s. The last stable offset needs no field, because it never moves unless one of
-    /// the three does.
+    /// A long poll that returns the partition's offsets when they change, or after 5 s. The fields hold the values that
+    /// the sender already knows. `generation` changes when a new leader or a disk repair may have truncated the log.
     Watch { of: PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset },
     /// Returns stored batches and the offset after them, or `null` if `from` has been deleted. A follower that has the
     /// records can also serve this request.
@@ -78,20 +77,22 @@ pub(crate) enum PartitionCall {
     },
     /// Returns the result of an earlier append with the same producer id, epoch and sequences, or `null`.
     Lookup { of: PartitionRef, sequences: BatchSequences },
-    /// Returns whichever of these idempotency key ids is found in the partitions, or `null`. `of` is the first of the
-    /// partitions. The receiving node must know that the topic has `partition_count` partitions.
+    /// Searches `partitions` for the given idempotency key ids, and returns the id that it finds, or `null`. `of` is
+    /// the first partition in the list. The receiver's metadata must already show `partition_count` partitions for the
+    /// topic.
     FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
-    /// Returns the offset up to which the replica of the called node is compacted.
+    /// Returns the offset up to which the receiving node's replica is compacted.
     CompactedEnd { of: PartitionRef },
     /// Returns the receiving node's latest throughput statistics.
     Traffic,
 }
 
-/// For a `read_committed` read, the offset that a follower's log must have reached before it may serve the read, so
-/// that it has the transaction markers for the range. `None` for other reads. `high_watermark` must be at least as
-/// recent as the offsets from which `range` was chosen.
+/// The offset that a follower must have replicated before it may serve this `read_committed` read. All commit and abort
+/// markers for `range` lie below it. `None` for other isolation levels.
+///
+/// Read `high_watermark` together with the offsets that `range` is based on, or later.
 pub(super) fn markers_end(range: ReadRange, high_watermark: Offset) -> Option<Offset> {
     (range.isolation == Isolation::Committed).then_some(high_watermark)
 }
@@ -106,7 +107,7 @@ impl PartitionCall {
         Self::Read { of, generation, from: range.from, to: range.to, max_bytes: range.max_bytes, markers_end }
     }
 
-    /// Whether the call changes a log.
+    /// Whether the request modifies a partition's log.
     pub(super) fn is_change(&self) -> bool {
         matches!(self, Self::Append { .. } | Self::Trim { .. } | Self::EndTransaction { .. })
     }
@@ -195,7 +196,7 @@ impl Reply {
     }
 }
 
-/// The error for a response that cannot be read. The call may have had its effect.
+/// The error for a leader's response that cannot be decoded. The request may have taken effect.
 pub(crate) fn unreadable_reply(error: impl Display) -> Error {
     tracing::warn!(%error, "cannot decode a leader's response");
     Error::WriteTimeout

@@ -40,7 +40,7 @@ pub(crate) struct RoutedLog {
     leaders: Arc<Leaders>,
     of: PartitionRef,
     pub(super) id: TopicPartition,
-    /// The log's leader epoch and number of repairs when this handle was opened.
+    /// The leader epoch, and the number of times that a disk repair had shortened the log, when this handle was opened.
     pub(super) generation: Generation,
     current: Mutex<Current>,
     pub(super) offsets: watch::Receiver<PartitionOffsets>,
@@ -215,8 +215,8 @@ impl RoutedLog {
         })
     }
 
-    /// Finds an in-sync follower in this node's rack to read from, which avoids traffic between racks. `None` if there
-    /// is none, or if the replica chosen for this rack is the leader or this node.
+    /// Returns the in-sync follower that serves reads for this node's rack, which avoids traffic between racks. `None`
+    /// if the rack has no such replica, or if that replica is the leader or is on this node.
     fn follower_in_rack(&self) -> Option<NodeId> {
         let image = &self.leaders.metadata.borrow().image;
         let rack = image.nodes.get(&self.leaders.own.registry.links().node().node_id)?.rack.as_deref()?;

@@ -42,8 +42,8 @@ impl Work {
 }
 
 impl Gateway {
-    /// Waits for a permit to copy coordinator state, such as a group's offsets. The size of the copy is not known in
-    /// advance, so the caller holds the permit until it has built its response.
+    /// Waits for a permit that limits how many requests copy coordinator state, such as a group's offsets, at once.
+    /// Hold the permit until the response is built, because the copy can be large.
     ///
     /// # Errors
     /// [`Error::Overloaded`] if no permit becomes available in time.

@@ -51,7 +51,7 @@ pub struct TopicDescription {
     pub defaults: BTreeMap<String, String>,
     /// The partitions, by index.
     pub partitions: Vec<PartitionDescription>,
-    /// Faults of the partitions and of the disk.
+    /// The health problems that affect the topic, such as offline partitions or a full disk.
     pub health: Health,
 }
 
@@ -103,7 +103,7 @@ pub struct ClusterDescription {
     pub offline_partitions: usize,
     /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated_partitions: usize,
-    /// Faults of partitions and nodes.
+    /// The cluster's health problems, such as offline partitions or unresponsive nodes.
     pub health: Health,
 }
 

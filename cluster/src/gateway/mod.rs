@@ -61,7 +61,7 @@ pub use self::queues::work::{Job, ReceiveRequest, Received, RecordAck, Unsent};
 pub use self::read::fetch::FetchRequest;
 pub use self::read::leader::{EpochOffset, LeaderError, LedPartition};
 pub use self::read::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
-pub use self::read::read_set::{ReadAnswer, ReadSet, TopicKey, TopicRef};
+pub use self::read::read_set::{ReadResponse, ReadSet, TopicKey, TopicRef};
 pub use self::security::accounts::{NewToken, ReusableTicket};
 pub use self::security::revocation::Revoked;
 pub use self::security::usage::Usage;
@@ -195,8 +195,8 @@ impl Gateway {
         self.broker.node_lease().is_valid_at(now.into())
     }
 
-    /// Checks that the node holds its lease and so may serve clients. A protocol calls this before it examines a
-    /// request or its credential. During the lease's grace period, this waits for about a second for a renewal.
+    /// Checks that the node holds its lease, the time-limited permission to serve clients. Call this before examining a
+    /// request or its credential. If the lease has only just run out, this waits about a second for a renewal.
     ///
     /// # Errors
     /// [`Error::NodeLeaseExpired`].

@@ -11,10 +11,11 @@ use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
-/// The maximum number of unknown producers tracked per partition. Beyond that, the oldest entry is dropped, and its
-/// producer needs one more retry.
+/// The maximum number of unknown producers whose first sequence number a partition remembers while it waits for their
+/// retry. Beyond that, the oldest entry is dropped, and its producer must retry once more.
 const PRODUCERS_MAX: usize = 256;
-/// If no retry arrives within this time, the producer is assumed to have abandoned its batch.
+/// How long a partition waits for an unknown producer to retry its rejected first batch. After that, the batch is
+/// assumed to be abandoned.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]

@@ -49,8 +49,8 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyScope {
     pub(crate) topic: TopicId,
-    /// The number of partitions over which the records are spread; `None` if it is the topic's original count. This
-    /// lets a partition tell under which partition count it received a key.
+    /// The partition count with which the request was routed; `None` for the count with which the topic was created. It
+    /// is part of the key's scope so that a retry can find out which count the first attempt used.
     pub(crate) partitions: Option<u32>,
 }
 

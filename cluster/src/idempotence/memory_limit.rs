@@ -46,9 +46,11 @@ impl MemoryLimit {
         self.bytes_used.load(Ordering::Relaxed)
     }
 
-    /// How many bytes of producer state a partition that holds `used` bytes may keep. There is no cap while the node is
-    /// within its limit. Otherwise the partition must shrink by the node's excess, but not below an equal part of the
-    /// limit.
+    /// How many bytes of producer state a partition may keep, given that it now holds `used` bytes. There is no cap
+    /// while the node is within its memory limit.
+    ///
+    /// If the node is N bytes over, the partition must free N bytes. It may always keep its fair part: the limit
+    /// divided by the number of partitions with producer state.
     fn allowed(&self, used: usize) -> usize {
         match self.bytes_used.load(Ordering::Relaxed).saturating_sub(self.bytes_max) {
             0 => usize::MAX,
@@ -76,8 +78,8 @@ pub(crate) struct MemoryUsage {
 }
 
 impl MemoryUsage {
-    /// Starts tracking a newly opened log. Its first check is due immediately, because all logs together may exceed the
-    /// limit.
+    /// Starts tracking the producer state memory of a newly opened log. The first check against the node's limit is due
+    /// immediately, because the state loaded from disk may already exceed it.
     pub(crate) fn new(limit: Arc<MemoryLimit>, state: &ProducerState, now: Instant) -> Self {
         let mut usage = Self { limit, producers: 0, keys: 0, bytes: 0, next_check: None };
         usage.update(state, now);

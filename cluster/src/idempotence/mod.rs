@@ -55,9 +55,9 @@ pub(crate) enum Decision {
 }
 
 impl Decision {
-    /// Adjusts the result of the sequence check for a producer whose batches arrive in order. After a sequence gap, its
-    /// batch is never held back to wait for the missing batch, because the producer may wait for all responses before
-    /// it resends that batch.
+    /// Adjusts the result of the sequence check for a producer that sends its batches in order on one connection. A
+    /// batch that follows a sequence gap is rejected instead of buffered, because the producer may not resend the
+    /// missing batch until it gets a response.
     pub(crate) fn in_order(self, producer: ProducerSequence, first: &mut FirstSequences, now: Instant) -> Self {
         match self {
             Self::Buffer(gap) if gap.expected.is_some() => Self::Refuse(gap.into()),
@@ -73,8 +73,8 @@ impl Decision {
     }
 }
 
-/// Decides what to do with an append, given the producer state after all preceding appends. An append has no producer
-/// sequence, one, or one per batch. Only requests with an idempotency key have several.
+/// Checks an append's producer sequences, and decides whether it is written, buffered, rejected or reported as a
+/// duplicate. `state` is the producer state after all preceding appends.
 pub(crate) fn decide(append: &Append, state: &PlannedState<'_>, bound_epochs: &BoundEpochs) -> Decision {
     // The producer's name may have been bound to a new epoch while the append waited.
     if let Some(current) = append.sequences.last().and_then(|(producer, _)| bound_epochs.fence(*producer)) {

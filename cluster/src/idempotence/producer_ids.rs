@@ -18,8 +18,8 @@ use tokio::time::timeout;
 const BLOCK: u32 = 1_000;
 /// The maximum number of attempts at a metadata change that conflicts with a concurrent change by another node.
 const ATTEMPTS_MAX: usize = 10;
-/// How long a request for a producer id waits while other requests reserve a new block of ids, before it fails with
-/// `NoController`. Without a controller, each of those requests runs until its own timeout, so the waits would add up.
+/// How long a request for a producer id waits behind other requests that are reserving a new block of ids. It then
+/// fails with `NoController`, so that waits do not add up while the controller is down.
 const CLAIM_WAIT: Duration = Duration::from_secs(10);
 
 /// An assigned producer id with its first epoch.
@@ -70,8 +70,8 @@ impl ProducerIds {
                 CommandResult::Refused(CommandRejection::ProducerChanged) => _ = self.quorum.barrier().await?,
                 CommandResult::Refused(CommandRejection::TooManyProducers) => {
                     let detail = format!(
-                        "cannot register the name: this user has reached its per-user limit within the {} producer \
-                         names that a cluster allows; remove unused names with DELETE /v1/producers/{{name}}",
+                        "cannot register the producer name: this user has too many (all users share a limit of {} \
+                         names); remove unused names with DELETE /v1/producers/{{name}}",
                         limits::BOUND_PRODUCERS_MAX
                     );
                     return Err(Error::Invalid(vec![Violation {

@@ -62,9 +62,11 @@ impl BufferedAppend {
 }
 
 impl ReorderBuffer {
-    /// Buffers an append until the missing sequence arrives. A retry replaces its buffered original. If the producer
-    /// has too many buffered appends, the append with the highest sequence is rejected. A duplicate lookup is buffered
-    /// only if the request that it looks for is buffered.
+    /// Buffers an out-of-order append until its producer's missing sequence arrives. A retry replaces its buffered
+    /// original. If the producer has too many buffered appends, the one with the highest sequence is rejected.
+    ///
+    /// An `append` without a payload only asks whether a request was already written. It waits here only if that
+    /// request is itself in the buffer.
     pub(crate) fn insert(&mut self, append: Append, gap: SequenceGap, now: Instant) {
         let is_full = self.buffered.len() >= ALL_MAX;
         let copy = self.buffered.iter_mut().find(|buffered| buffered.gap.producer == gap.producer);

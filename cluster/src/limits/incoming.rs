@@ -21,8 +21,8 @@ use super::limit::{Limit, PausedPermit, Permit, Permits};
 const RESERVATION_TIME: Duration = Duration::from_secs(20);
 /// How long even a fast client may stop sending before it loses the memory reserved for the rest of its message.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// The bounds between small, medium and large messages. The classes are served in rotation, so that a backlog of large
-/// messages does not delay the small ones.
+/// The sizes in bytes that separate small, medium and large incoming messages. The three classes take turns when they
+/// wait for memory, so that large messages do not delay small ones.
 const SIZE_CLASSES: [usize; 2] = [2 << 20, 16 << 20];
 
 /// Accounts for the memory of a message, such as a request body, while a client is sending it.
@@ -30,7 +30,8 @@ pub struct Incoming {
     /// The length of the message, or its upper bound.
     length: usize,
     received: usize,
-    /// The permit for the bytes that fit into the normal memory limit, before the message had to use reserve memory.
+    /// The permit for the first bytes of the message, which arrived while the main memory limit had room. Later bytes
+    /// count against a second limit, the reserve.
     first: Permit,
     reserve: Limit,
     stage: Stage,
@@ -47,8 +48,8 @@ impl std::fmt::Debug for Incoming {
 
 enum Stage {
     Unreserved,
-    /// The message is waiting for reserve memory. The future is stored here, so that it keeps its place in the queue if
-    /// the caller's future is dropped.
+    /// The message did not fit into the main memory limit, and is waiting for space in a second limit, the reserve. The
+    /// future is stored here so that it keeps its place in the queue if the caller is cancelled.
     Waiting(BoxFuture<'static, Result<Permit, Error>>),
     Reserved {
         permit: Permit,

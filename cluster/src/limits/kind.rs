@@ -77,8 +77,8 @@ kinds! {
 }
 
 impl LimitKind {
-    /// Whether each owner, such as a user, may hold only part of this resource, to leave capacity for others. The other
-    /// resources are held only while the node itself is working, so serving their owners round-robin is enough.
+    /// Whether one owner, such as a user, is limited to a part of this resource. False for resources that are held only
+    /// while the node is working, for which owners simply take turns.
     pub(super) const fn caps_owners(self) -> bool {
         !matches!(self, Self::Trims | Self::Threads | Self::Cores)
     }

@@ -49,8 +49,8 @@ struct Queue {
 #[derive(Debug)]
 struct Owner {
     sub_limit: Limit,
-    /// Since when this owner has continuously had waiters. The time is not reset when a waiter times out, because a
-    /// stuck limit would then never show a wait longer than that timeout.
+    /// When this owner's (such as a user's) current wait for capacity began. It is not reset when one waiter times out,
+    /// so that health checks can see waits longer than a request's timeout.
     since: Instant,
     /// The owner's waiters. Never empty.
     waiters: BTreeMap<Ticket, Waiter>,
@@ -119,7 +119,7 @@ impl Limit {
         Self::below(Some(self.clone()), self.0.kind, self.0.size)
     }
 
-    /// Returns the sub-limit for one of a few classes of work. Classes are served round-robin like owners, so a backlog
+    /// Returns the nested limit for one class of work, such as large messages. Waiting classes take turns, so a backlog
     /// in one class delays the others only briefly.
     #[must_use]
     pub fn class_limit(&self, class: usize) -> Self {
@@ -237,8 +237,8 @@ impl Limit {
         self.0.paused.load(Ordering::SeqCst)
     }
 
-    /// Whether the waiter's amount fits alongside the memory held by partly received messages (paused permits). If not,
-    /// the waiter cannot proceed until a slow client finishes sending, so it must not block the waiters behind it.
+    /// Whether the waiter's amount would fit if everything were released except the memory of partly received messages.
+    /// If not, the waiter depends on a slow client, so later waiters may overtake it.
     fn fits_beside_paused(&self, waiter: &Waiter) -> bool {
         self.levels().all(|level| {
             let size = if level.0.parent.is_some() { user_limit(0, level.0.size) } else { level.0.size };
@@ -334,8 +334,9 @@ impl Queue {
         });
     }
 
-    /// Creates a permit for the next waiter, if it fits. An owner whose sub-limit is full is skipped, with all its
-    /// classes. Apart from that, nothing overtakes the next waiter, because large requests would starve.
+    /// Grants a permit to the next waiter, skipping owners (such as users) that have reached their own limit. Returns
+    /// `None` if that waiter's amount does not fit yet. Smaller requests may not overtake it, because large ones would
+    /// starve.
     fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
         let mut full = Vec::new();
         let (place, ticket, amount) = self.owners.iter().enumerate().find_map(|(place, owner)| {

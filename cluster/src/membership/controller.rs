@@ -27,9 +27,11 @@ pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// Responds to another node's request about the metadata or the members.
     fn answer(self: Arc<Self>, request: &PeerRequest) -> BoxFuture<'_, Result<Bytes, PeerError>>;
 
-    /// Starts periodically raising the store generation, a counter on disk that exposes a voter whose metadata store
-    /// was restored from an older copy. Call this only after the node has registered, which proves that its store is
-    /// current. Raising the counter earlier could hide an older copy.
+    /// Starts periodically incrementing a counter in this node's metadata store. If the store is later replaced by an
+    /// old copy, its low counter reveals that.
+    ///
+    /// Call this only after the node has registered, which checks that the store is current. Incrementing earlier could
+    /// make an old copy look current.
     fn start_store_generations(self: Arc<Self>);
 
     /// Waits up to 500 ms until all online nodes have metadata `version`. Returns whether they have it.
@@ -44,8 +46,8 @@ pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or an error from the metadata quorum.
     fn change_members(self: Arc<Self>, change: &MemberChange) -> BoxFuture<'_, Result<NodeId, Error>>;
 
-    /// Sets the health report that this node's heartbeats carry to the controller. The first report, and any report
-    /// whose faults have changed, is sent immediately.
+    /// Sets the health report that this node's heartbeats carry to the controller. The first report is sent
+    /// immediately, and so is any report whose list of problems has changed.
     fn set_report(&self, report: NodeReport);
 
     /// The health reports that the nodes have sent to the controller within the broker session timeout.

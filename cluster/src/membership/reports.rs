@@ -12,10 +12,10 @@ use crate::faults::Fault;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    /// The node's most severe faults.
+    /// The node's most severe health problems, such as failed logs or a full disk.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<Fault>,
-    /// The number of faults that did not fit into `faults`.
+    /// The number of health problems that did not fit into `faults`.
     pub(crate) unlisted_faults: usize,
     /// The free and the total space on the node's disk.
     pub(crate) free_bytes: Option<u64>,

@@ -16,8 +16,8 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const SAMPLES_MAX: usize = 720;
 /// The number of recent samples that are averaged to get the current rates.
 const RECENT: usize = 6;
-/// The maximum number of topics, of groups, and of topic-group pairs in an older throughput sample. Only the entries
-/// with the largest values are kept, which limits the history to about 80 MiB.
+/// The maximum number of topics that an older throughput sample keeps. The same limit applies to groups and to
+/// topic-group pairs. Only the largest values are kept, which limits the history to about 80 MiB.
 const ENTRIES_MAX: usize = 1_000;
 /// Rates are capped at this value, so that adding other nodes' rates cannot overflow to infinity.
 const RATE_MAX: f32 = 1e15;

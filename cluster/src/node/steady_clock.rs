@@ -15,8 +15,8 @@ use tidegate_types::{Clock, Moment, NodeId, Timestamp};
 /// Two clocks that differ by less than this many ms are treated as agreeing.
 const TOLERANCE_MS: u64 = 1_000;
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
-/// A clock jump is accepted once it has persisted for its own size (ten minutes for a ten-minute jump), or for this
-/// long, whichever is shorter.
+/// The longest wait before a jump of the system clock is trusted. For a smaller jump, the wait equals the jump: a
+/// ten-minute jump is trusted after ten minutes.
 const PROBATION_MAX: Duration = Duration::from_hours(1);
 /// How long the time last reported by another node is still used to estimate the true time.
 const REPORT_LIFETIME: Duration = Duration::from_hours(24);
@@ -52,9 +52,8 @@ struct State {
     accepted: i64,
     reports: BTreeMap<NodeId, (ClockBounds, Duration)>,
     agreed: ClockBounds,
-    /// The latest time that partition logs accept as the current time, as an offset in ms from the monotonic clock. It
-    /// is the median of all nodes' upper bounds on the time. With an even number of nodes, the earlier of the two
-    /// middle values is used.
+    /// The upper limit on the current time that partition logs use, in ms relative to the monotonic clock. Each node
+    /// reports the latest time that it considers possible, and this is the lower median of those reports.
     latest_for_logs: i64,
     /// How far the cluster's agreed time has recently jumped forward, in ms. It is subtracted when ages are computed.
     stepped_ms: i64,
@@ -187,8 +186,8 @@ impl Clock for SteadyClock {
         self.system.monotonic()
     }
 
-    /// The current time for partition logs. It reflects a clock jump immediately, because logs correct and save the
-    /// arrival times of their records.
+    /// The current time for partition logs. A jump of the system clock shows up here without the usual delay, because
+    /// logs compensate for jumps by adjusting their records' arrival times.
     fn moment(&self) -> Moment {
         self.read(|state, now| Moment {
             wall: ClockBounds { latest: state.latest_for_logs, ..state.agreed }.limit(now),

@@ -17,7 +17,8 @@ pub(super) struct DiskFaults {
     failures: u32,
     last_failure: Option<Instant>,
     repair_at: Option<Instant>,
-    /// When the running disk operation counts as stalled. Set by its first call of [`DiskFaults::stall_at`].
+    /// The time after which the running disk operation counts as stalled; `None` until [`DiskFaults::stall_at`] has
+    /// computed it.
     stall_at: Option<Instant>,
     is_stalled: bool,
 }
@@ -48,7 +49,8 @@ impl DiskFaults {
         }
     }
 
-    /// When the running disk operation counts as stalled; `None` if the log already has a fault.
+    /// The time after which the running disk operation counts as stalled; `None` if a disk problem is already reported
+    /// for this log.
     pub(super) fn stall_at(&mut self, limit: impl FnOnce() -> Instant) -> Option<Instant> {
         (!self.is_stalled && !self.has_failed).then(|| *self.stall_at.get_or_insert_with(limit))
     }
@@ -66,8 +68,8 @@ impl DiskFaults {
         );
     }
 
-    /// Raises a fault if the log no longer accepts writes. Call this after each job, before any client learns that a
-    /// write has failed.
+    /// Reports a health problem if the log no longer accepts writes. Call this after each disk operation, before any
+    /// client learns that a write has failed.
     pub(super) fn check(&mut self, log: &PartitionLog) {
         self.stall_at = None;
         if std::mem::take(&mut self.is_stalled) {

@@ -145,8 +145,9 @@ impl LogTask {
         refuse(&mut inbox);
     }
 
-    /// Checks whether followers must leave or join the in-sync replicas, or the current set must be confirmed, and
-    /// queues the resulting proposal for the controller. Returns when the next check is due.
+    /// Checks whether followers must leave or join the in-sync replicas, and queues the proposal for the controller. An
+    /// unchanged set is proposed too if the controller awaits the leader's confirmation, as after an election. Returns
+    /// when the next check is due.
     fn review_in_sync(&mut self) -> Option<Instant> {
         let (proposal, review_at) =
             self.leader.review_in_sync(InSyncContext { now: Instant::now, metadata: &self.context.metadata });

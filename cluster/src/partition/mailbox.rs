@@ -78,8 +78,8 @@ impl Message {
     }
 }
 
-/// Waits for the background tasks in the partition's directory. A task may have reserved an inbox slot before the inbox
-/// was closed. Its message must still be rejected, or the task would wait forever for the reply.
+/// Waits for a closing partition's background compaction and file deletion. Meanwhile, rejects any messages that these
+/// tasks still send to `inbox`, because they would otherwise wait forever for a reply.
 pub(super) async fn finish_tasks(tasks: &DirectoryTasks, inbox: &mut mpsc::Receiver<Message>) {
     let refuse_late = async {
         while let Some(message) = inbox.recv().await {

@@ -95,9 +95,8 @@ pub(crate) struct Partition {
     reader: LogReader,
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
-    /// The highest topic partition count that `find_key` has handled. The first idempotency key lookup after partitions
-    /// are added must wait for the write in progress, because that write may contain requests routed with the old
-    /// count.
+    /// The topic's highest partition count seen by an idempotency key lookup (`find_key`). A lookup with a higher count
+    /// must first wait for the write in progress, which may contain the key.
     checked_partitions: AtomicU32,
     context: PartitionContext,
     tasks: DirectoryTasks,
@@ -334,9 +333,11 @@ impl Partition {
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
-    /// Returns whichever of the idempotency key `ids` this partition knows. The node's metadata must show at least
-    /// `partition_count` partitions for the topic. A result of `None` is final, because a delayed request that was
-    /// routed with fewer partitions is then rejected with [`Error::PartitionsAdded`].
+    /// Searches this partition for the idempotency key `ids`, and returns the one that it finds. This node's metadata
+    /// must already show `partition_count` partitions for the topic.
+    ///
+    /// After the search, delayed requests that were routed with fewer partitions are rejected with
+    /// [`Error::PartitionsAdded`]. A key that was not found therefore cannot appear later.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not acknowledged yet.
@@ -366,8 +367,8 @@ impl Partition {
         self.with_log_synced(None, job).await
     }
 
-    /// As [`Partition::with_log`]. With `synced`, the job's records are synced before it returns, and a failed sync is
-    /// its error.
+    /// Runs `job` with the log on a disk thread, like [`Partition::with_log`]. If `synced` is set, also syncs the
+    /// records that the job appended, and fails if that sync fails.
     async fn with_log_synced<T: Send + 'static>(
         &self,
         synced: Option<SyncedAppend>,

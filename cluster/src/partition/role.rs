@@ -64,7 +64,8 @@ pub(crate) struct Assignment {
     /// The high watermark moves only if this number of replicas is in sync, the leader included.
     pub(crate) in_sync_min: usize,
     pub(crate) partition_epoch: u32,
-    /// Whether the leader must confirm its in-sync replicas to the controller before the high watermark can advance.
+    /// Whether the high watermark is held back until the leader confirms its ISR to the controller. That is required
+    /// after an election, and after a replica leaves the ISR.
     pub(crate) is_unconfirmed: bool,
     /// Whether too few replicas are in sync, and too few eligible ones are online to change that soon; see
     /// [`tidegate_model::metadata::election::ElectionState::is_under_min_isr`].
@@ -81,7 +82,8 @@ impl Assignment {
         Self::as_replica(topic, partition, node)
     }
 
-    /// Like `of`, but also for a `node` that is no longer a replica; `None` if the partition does not exist.
+    /// Reads a partition's leader and replicas from the metadata on behalf of `node`, even if `node` is no longer a
+    /// replica. `None` if the partition does not exist.
     pub(crate) fn as_replica(topic: &Topic, partition: PartitionIndex, node: NodeId) -> Option<Self> {
         let state = topic.partition(partition)?;
         let epoch = state.leader_epoch;

@@ -75,9 +75,9 @@ impl WriteBatch {
         self.start == self.end
     }
 
-    /// Whether the append `next` fits into this write: the write is empty, or stays within `WRITE_BYTES_MAX`. Batches
-    /// that keep their offsets from another log are written alone, because they may cover as many offsets as a segment
-    /// can.
+    /// Whether the append `next` fits into this disk write: the write is empty, or stays within `WRITE_BYTES_MAX`.
+    /// Batches copied from another log with their original offsets always get their own write, because they may span a
+    /// whole segment's offset range.
     pub(super) fn has_room(&self, next: &Append) -> bool {
         let is_copy = || {
             let required_offset = next.payload.as_ref().and_then(Payload::required_offset);
@@ -133,8 +133,9 @@ impl WriteBatch {
         self.batches.extend(self.shared.take().map(BatchBuilder::finish));
     }
 
-    /// Chooses which thread runs the write, and whether the next write may start during this write's disk sync. That
-    /// overlap requires at least `OVERLAP_BYTES_MIN` bytes, and a `synced` to notify after the sync.
+    /// Chooses which thread runs this write, and whether the next write may start while this one is being synced.
+    /// Writes overlap only if this one has at least `OVERLAP_BYTES_MIN` bytes and `synced` is given. `synced` is then
+    /// notified when the sync finishes.
     pub(super) fn mode(&self, log: &PartitionLog, synced: Option<&Arc<Notify>>) -> WriteMode {
         if self.config.compression.is_none() && log.is_quick_append(self.bytes as u64, self.end, self.epoch) {
             return WriteMode::Quick;

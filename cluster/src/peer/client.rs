@@ -22,7 +22,10 @@ pub enum CallError {
     Timeout { after: Duration },
     #[error("node {node_id}: {refused}")]
     Refused { node_id: NodeId, refused: PeerError },
-    #[error("expected node {node_id}, but the response came from a different node or store")]
+    #[error(
+        "expected node {node_id}, but the response came from a different node, or from one whose data directory was \
+         replaced"
+    )]
     Stranger { node_id: NodeId },
     #[error("invalid response: {0}")]
     Message(#[from] MessageError),

@@ -15,10 +15,8 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
-/// The version of all messages. Nodes compare their versions when they connect.
-///
-/// Development builds used version 1. They also claim to support cluster version 1, by which they mean other rules, so
-/// they must be refused before they can join.
+/// The version of the protocol between nodes, which they compare when they connect. Version 1 was used by incompatible
+/// development builds, which must not join a cluster.
 pub const VERSION: u8 = 2;
 /// The maximum size of a message's JSON header. A header contains only a few ids, so a longer one must be damaged.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -45,8 +43,8 @@ pub enum MessageError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     pub node_id: NodeId,
-    /// The id of the store that the call concerns: the metadata store for Raft's calls, the data directory for calls
-    /// about partitions.
+    /// The id of the node's on-disk data. Raft requests use the metadata store's id, and partition requests use the
+    /// data directory's id.
     pub store_id: Uuid,
 }
 
@@ -89,15 +87,15 @@ pub enum Kind {
     ChangeMembers,
     /// A node asks for records of the partitions that it follows and that the called node leads.
     Replicate,
-    /// A node calls the leader of a partition on behalf of a client.
+    /// A node forwards a client's request to a partition's leader.
     Partition,
-    /// A node calls the coordinator of groups on behalf of a client.
+    /// A node forwards a client's request to a group coordinator.
     Group,
-    /// A node calls the coordinator of transactions.
+    /// A request to a transaction coordinator.
     Transaction,
     /// A node asks the controller how far each node has replicated the metadata log.
     Progress,
-    /// A node calls the coordinator of queues.
+    /// A request to a queue coordinator.
     Queue,
     /// A request type that only newer releases know.
     #[serde(other)]
@@ -108,9 +106,9 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerRequest {
     pub kind: Kind,
-    /// The node that calls.
+    /// The sending node.
     pub from: NodeIdentity,
-    /// The node that is called.
+    /// The receiving node.
     pub to: NodeIdentity,
     /// The body. Its format depends on the kind.
     pub body: Bytes,
@@ -121,18 +119,18 @@ pub struct PeerRequest {
 #[serde(rename_all = "snake_case")]
 pub enum PeerError {
     /// The request names another node, or a store that this node no longer has.
-    #[error("the request is addressed to a different node or store")]
+    #[error("the request is addressed to a different node, or to this node before its data directory was replaced")]
     NotMe,
     /// The sender's store id differs from the id in the metadata, because its data was emptied or replaced.
     #[error(
-        "the caller's store is not the one that the cluster knows: the node is not a member, or its store was \
-         emptied or replaced and the node must be replaced too, with `tidegate cluster replace NODE`"
+        "the cluster does not recognize the calling node: the node is not a member, or has lost its data directory; \
+         after such a loss, run `tidegate cluster replace NODE`"
     )]
     UnknownStore,
     /// The replication session has been superseded, or the receiver's metadata does not show the sender as online.
     #[error("the replication session is stale, the sending node is not online, or the receiving node is stopping")]
     OldSession,
-    /// The kind of call is unknown.
+    /// The receiving node does not know this request type.
     #[error("unknown request kind; the receiving node may run an older release")]
     UnknownKind,
     /// The body is malformed.
@@ -148,7 +146,7 @@ pub enum PeerError {
 pub struct PeerResponse {
     /// The responding node.
     pub from: NodeIdentity,
-    /// The body, whose format depends on the kind, or why the call was refused.
+    /// The response body, whose format depends on the request type, or the reason why the request was rejected.
     pub result: Result<Bytes, PeerError>,
 }
 

@@ -23,9 +23,8 @@ pub(crate) const EXCHANGE_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The maximum number of partition requests in one replication request, and of results in its response.
 pub(crate) const EXCHANGE_CALLS_MAX: usize = 256;
 
-/// Whether batches go to an in-sync replica or to a replica that is catching up. Each class has its own flow-control
-/// window and its own part of a response, so a backlog does not delay acknowledgements, and new records do not keep a
-/// replica from catching up.
+/// The class of replication traffic: for an in-sync replica, or for one that is catching up. Each class has its own
+/// flow-control window and its own space in a response, so that neither can starve the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Traffic {
@@ -37,7 +36,8 @@ pub(crate) enum Traffic {
 impl Traffic {
     pub(crate) const ALL: [Self; 2] = [Self::InSync, Self::CatchUp];
 
-    /// Once a response has this many bytes of this traffic class, no more of its batches are added.
+    /// The size limit for this traffic class (in sync or catching up) in one replication response. Once it is reached,
+    /// no more batches of the class are added.
     pub(crate) const fn response_bytes_max(self) -> usize {
         match self {
             Self::InSync => 8 << 20,
@@ -68,7 +68,8 @@ pub(crate) struct Credit {
     pub(crate) window: u64,
 }
 
-/// Identifies a replication session. A session with a greater id replaces the previous session and all its calls.
+/// Identifies a replication session between a follower node and a leader node. A session with a greater id replaces the
+/// previous session and cancels its pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SessionId {
     /// The index of the metadata entry that put the follower's node online. It must match the leader's metadata.

@@ -95,7 +95,8 @@ impl PartitionRegistry {
                 owner.filter(|owner| listed.of(owner) + own_under_way + count > listed.limit(owner, most))
             {
                 let detail = format!(
-                    "the topics of one user may have {} partitions on node {node}; request fewer, or delete a topic",
+                    "the topics of one user may have {} partitions on node {node}, and this request exceeds that \
+                     limit; request fewer, or delete a topic",
                     listed.limit(owner, most)
                 );
                 return Err(Error::Invalid(vec![Violation {

@@ -47,8 +47,8 @@ impl PartitionRegistry {
         current
     }
 
-    /// Waits for any checkpoint that is being written. Later checkpoints omit partitions that were removed from the
-    /// map, so a new log with the same name cannot inherit the old log's offsets.
+    /// Waits until any running write of the offset checkpoint files has finished. Later writes omit the partitions
+    /// already removed from the registry, so a new log with the same name cannot inherit their offsets.
     pub(super) async fn until_checkpoint_is_written(&self) {
         drop(self.writing_checkpoint.lock().await);
     }

@@ -19,7 +19,8 @@ use crate::partition::RoleChange;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PartitionRegistry {
-    /// This node's faults, and the faults that are visible in the metadata.
+    /// Lists this node's health problems, such as a failed log or a full disk. Also lists partitions anywhere in the
+    /// cluster that have no leader or too few in-sync replicas.
     pub(crate) fn list_faults(&self) -> Vec<Fault> {
         // The last write may have found the disk full after the last measurement.
         self.faults.set(FaultKind::DiskFull, self.store.why_full());

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use super::registry::PartitionRegistry;
 
-/// How many partitions sync their segments concurrently to free space in the journal (write-ahead log) while it cannot
-/// accept appends. Normally they sync one at a time, which delays the journal's own syncs least.
+/// How many partitions sync their segments concurrently when the write-ahead log cannot accept appends. Syncing
+/// segments frees space in that log. Normally partitions sync one at a time, so as not to slow down its writes.
 const URGENT_SETTLING_MAX: usize = 8;
 
 impl PartitionRegistry {
@@ -56,8 +56,8 @@ impl PartitionRegistry {
         settled + urgent.filter(|is_settled| std::future::ready(*is_settled)).count().await
     }
 
-    /// Syncs one partition's files so that it no longer depends on the write-ahead log, and returns whether that
-    /// succeeded. A failed log is handled later by its repair, and a closed log when it is opened or removed.
+    /// Syncs one partition's segment files, so that its records are no longer needed in the write-ahead log. Returns
+    /// whether that succeeded.
     async fn settle(&self, log: LogKey) -> bool {
         let Some(partition) = self.replica(log.topic, log.partition) else { return false };
         let counts = self.context.counts.clone();

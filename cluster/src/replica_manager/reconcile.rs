@@ -91,8 +91,8 @@ impl PartitionRegistry {
         self.unopened.load(Ordering::Relaxed) > 0
     }
 
-    /// Removes the replicas that were reassigned to other nodes. A replica stays in the map during its hand-over,
-    /// because its followers still fetch from it.
+    /// Removes the replicas that were reassigned to other nodes. A leader stays open until it has transferred its
+    /// leadership, because its followers still fetch from it.
     async fn remove_moved(&self, OpenTopic { topic, slots, .. }: &OpenTopic) {
         let mut moved = slots.clone();
         moved.retain(|index, _| !self.is_replica(topic, *index));

@@ -36,7 +36,7 @@ use crate::peer::message::NodeIdentity;
 #[derive(Debug, Clone)]
 pub(super) enum Slot {
     Open(Arc<Partition>),
-    /// The log could not be opened. Every call gets the error until another attempt succeeds.
+    /// The log could not be opened. Requests for the partition get this error until the log is opened successfully.
     Failed(Error),
 }
 
@@ -111,14 +111,16 @@ pub(crate) struct PartitionRegistry {
     pub(super) changing: Mutex<()>,
     /// Held from reading the offsets for a checkpoint until they are saved.
     pub(super) writing_checkpoint: Mutex<()>,
-    /// The deleted topics whose logs are still open. Held while `topics` is replaced, and never during I/O.
+    /// The deleted topics whose logs are still open. This lock also guards replacing the `topics` map, and is never
+    /// held during I/O.
     pub(super) deleted: Mutex<Vec<TopicSlots>>,
     /// Held while the files of moved replicas are removed.
     pub(super) removing: Arc<Mutex<()>>,
     pub(crate) deletions: Deletions,
     /// The latest metadata version whose leadership changes have been sent to the open partitions.
     pub(super) assigned: watch::Sender<u64>,
-    /// The metadata version for which logs have been opened and closed. It also wakes up when replicas are added.
+    /// The latest metadata version for which this node has opened new logs and closed removed ones. Watchers are also
+    /// notified when replicas are added to the registry.
     pub(super) version: watch::Sender<u64>,
     /// The number of partitions that remain to be opened during startup.
     pub(super) unopened: AtomicUsize,
@@ -210,7 +212,7 @@ impl PartitionRegistry {
         }))
     }
 
-    /// The faults of this node's partitions and of its disk.
+    /// This node's health problems, such as failed logs or a full disk.
     pub(crate) fn faults(&self) -> &Arc<Faults> {
         &self.faults
     }
@@ -276,7 +278,7 @@ impl PartitionRegistry {
         (0..partition_count).map(nth).find(has_leader).unwrap_or(nth(0))
     }
 
-    /// Waits until the open partitions are reconciled with metadata `version` or a later version.
+    /// Waits until this node has opened and closed its logs to match metadata `version` or a later version.
     pub(crate) async fn wait_for_version(&self, version: u64) {
         // This cannot fail, because the sender is owned by `self`.
         let _ = self.version.subscribe().wait_for(|current| *current >= version).await;

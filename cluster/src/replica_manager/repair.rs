@@ -27,8 +27,8 @@ use crate::stored::blocking;
 const SCAN_STEP_BYTES: usize = 1 << 20;
 
 impl PartitionRegistry {
-    /// Closes each damaged replica whose partition is led by another node. Returns the closed replicas that cannot be
-    /// discarded yet (see `is_given_up`), with their leader epochs.
+    /// Closes each damaged replica whose partition is led by another node. Returns, with their leader epochs, the
+    /// closed replicas that must be kept for now because the controller may still rely on their records.
     pub(crate) async fn close_damaged(&self) -> Vec<(PartitionId, LeaderEpoch)> {
         let mut closed = Vec::new();
         for id in self.faults.partitions_with(FaultKind::ReplicaDamaged) {
@@ -152,9 +152,11 @@ impl PartitionRegistry {
     }
 }
 
-/// Whether a damaged replica that was closed in leader epoch `closed_in` can be discarded. The partition must have a
-/// leader in a later epoch. The replica must be out of sync, and either be ineligible for election or be marked as
-/// having lost records.
+/// Whether a damaged replica can be discarded. Three conditions must hold:
+///
+/// - The partition has a leader in a later epoch than `closed_in`, the epoch in which the replica was closed.
+/// - The replica is out of sync.
+/// - The replica is ineligible for election, or is marked as having lost records.
 fn is_given_up(state: &PartitionState, node: NodeId, closed_in: LeaderEpoch) -> bool {
     let is_trusted = state.in_sync.contains(&node)
         || (state.eligible.contains(&node) && state.election.loss_risks.get(&node) != Some(&LossRisk::Lost));

@@ -15,7 +15,7 @@ use crate::peer::replication::{
 
 impl PartitionRegistry {
     /// Handles one replication request from a follower node.
-    pub(crate) async fn answer_peer(self: &Arc<Self>, request: &PeerRequest) -> PeerBody {
+    pub(crate) async fn handle_peer_request(self: &Arc<Self>, request: &PeerRequest) -> PeerBody {
         let (result, batches) = match self.exchange(request).await {
             Ok((results, batches)) => (Ok(message::frame(&results, &[])), batches),
             Err(error) => (Err(error), Vec::new()),

@@ -29,8 +29,8 @@ impl PartitionRegistry {
         self.missing_reports(image)
     }
 
-    /// The log end reports that are missing or outdated in `image`. A log is reported only once it has stopped
-    /// following a leader, because until then it can still grow.
+    /// Returns the log ends that this node must still report so that the controller can elect leaders. A replica is
+    /// reported only once it has stopped fetching, because its log could otherwise still grow.
     fn missing_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         let me = self.config.node_id;
         let topics = self.topics.load();

@@ -116,7 +116,8 @@ impl FetchSessions {
 }
 
 impl FetchSession {
-    /// Adds a call to the session, replacing an earlier call for the same partition.
+    /// Adds a follower's request for one partition to the session, replacing its earlier request for that partition.
+    /// `call` is the correlation id.
     pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: TargetPartition) {
         let session = Arc::downgrade(self);
         let follower = OnlineNode { node: self.follower, online_since: self.id.online_since };

@@ -20,7 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPLICA_STALL: Duration = Duration::from_secs(60);
 /// A resource limit is reported as exhausted once work has waited this long for capacity.
 const LONG_WAIT: Duration = Duration::from_secs(30);
-/// The faults that already explain why a replica makes no progress, so that it is not also reported as stalled.
+/// The health problems that already explain why a replica makes no progress, so that it is not also reported as
+/// stalled.
 const CAUSES: [FaultKind; 4] =
     [FaultKind::ReplicaDiverged, FaultKind::ReplicaDamaged, FaultKind::PartitionReadOnly, FaultKind::DiskStalled];
 
@@ -36,7 +37,8 @@ struct LastEnd {
 }
 
 impl PartitionRegistry {
-    /// Periodically checks for stalls. This is a separate task, because the other health checks wait for the disk.
+    /// Periodically checks for replicas that make no progress and for exhausted resource limits. This is a separate
+    /// task, because the other health checks can block on the disk.
     pub(super) async fn watch_for_stalls(self: Arc<Self>) {
         let mut progress = Progress::default();
         loop {

@@ -211,8 +211,9 @@ impl Append {
         }
     }
 
-    /// Returns the append's batch if it is transactional, in which case it is the append's only batch. Returns `None`
-    /// if `sequences` is empty, which exempts a coordinator's own appends from the transaction checks.
+    /// Returns the batch that the leader must check against its producer's open transaction. A transactional append has
+    /// exactly one. Returns `None` for non-transactional appends and for a coordinator's own appends, which are not
+    /// checked.
     pub(crate) fn transactional_batch(&self) -> Option<&RecordBatch> {
         let Some(Payload::Batches(batches)) = &self.payload else { return None };
         batches.first().filter(|batch| batch.is_transactional() && !self.sequences.is_empty())

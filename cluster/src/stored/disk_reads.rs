@@ -28,8 +28,8 @@ pub(crate) enum ReadOwner {
 }
 
 impl ReadOwner {
-    /// Returns the limit in which this owner's reads wait for a thread. A client's key is a memory address, so it
-    /// cannot collide with the fixed keys 0 and 1.
+    /// Returns the queue in which this owner's disk reads wait for a thread. Clients' queues are keyed by memory
+    /// address, so they cannot collide with the built-in queues 0 and 1.
     fn sub_limit(self) -> Limit {
         match self {
             Self::Node => THREADS.class_limit(0),
@@ -38,8 +38,8 @@ impl ReadOwner {
         }
     }
 
-    /// Runs `read` on a thread that may wait for the disk. A separate task waits for a free thread, because the caller
-    /// may be busy with a slow client when its turn comes, and would then reserve a thread without using it.
+    /// Runs `read` on a disk read thread. A spawned task waits for the thread, so that the read starts as soon as one
+    /// is free, even if the caller is busy with a slow client.
     pub(crate) async fn read<T: Send + 'static>(self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
         run(self.wait_and_read(read)).await.map_err(|error| cancelled(&error))?
     }

@@ -10,8 +10,8 @@ use crate::limits::Limit;
 
 /// The size below which copying a file range is cheaper than sending it with its own `sendfile` call.
 const SMALL_RANGE_BYTES: u64 = 32 << 10;
-/// If a read has at most this many file ranges, they are not copied into memory just because they are small. Copying
-/// needs a read on another thread, which takes about as long as this many `sendfile` calls.
+/// The number of file ranges up to which `sendfile` is preferred even for small ranges. Copying them into memory
+/// instead takes about as long as this many `sendfile` calls.
 const FEW_RANGES: u64 = 4;
 
 /// Whole record batches as byte ranges of open segment files, so that they can be sent without copying. Cheap to clone.
@@ -27,8 +27,9 @@ impl FileRanges {
         Self { ranges: ranges.into(), bytes }
     }
 
-    /// Counts the open files of sealed segments against `limit` until the last piece of the ranges is dropped, and
-    /// returns their number. One read counts for at most half the limit, so that it always fits on an idle node.
+    /// Counts the sealed segment files that these ranges keep open against the open-file `limit`, and returns their
+    /// number. They stay counted until the ranges are dropped. The count is capped at half the limit, so that any read
+    /// fits on an idle node.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
@@ -43,8 +44,8 @@ impl FileRanges {
         Ok(files)
     }
 
-    /// Also counts the active segment's file against `limit`. This is for responses that cannot start counting it
-    /// later, when the log closes the segment. All responses that read the same segment share one permit.
+    /// Counts the active segment's file against the open-file `limit` in advance, because the response may keep it open
+    /// after the segment rolls. All responses that read the same segment share one permit.
     ///
     /// # Errors
     /// [`Error::Overloaded`].

@@ -59,9 +59,9 @@ pub struct FetchLimits {
     pub min_bytes: usize,
     /// The maximum time to wait for `min_bytes`.
     pub max_wait: Duration,
-    /// The maximum number of offsets that the caller will use from each partition. Batches beyond that range are
-    /// dropped from the result. They are kept if the range contains no batch or contains a transaction marker, because
-    /// it then holds fewer records than the caller wants.
+    /// The maximum number of offsets that the caller wants from each partition. Batches beyond that many offsets are
+    /// normally dropped. They are kept if the wanted offsets have no batch or include a transaction marker, because the
+    /// caller would get too few records.
     pub max_offsets: Option<u64>,
 }
 
@@ -118,9 +118,10 @@ impl<T> Fetched<T> {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{error}")]
 pub struct FetchError {
-    /// The partition that could not be read. The subscription leaves it out until it changes, or until
-    /// [`Subscription::seek`](super::Subscription::seek). `None` if the reason is the node: it is stopping
-    /// ([`Error::Draining`]) or has no memory left ([`Error::Overloaded`]).
+    /// The partition that could not be read. It is skipped until its offsets change or
+    /// [`Subscription::seek`](super::Subscription::seek) is called.
+    ///
+    /// `None` if the whole node is stopping ([`Error::Draining`]) or is out of memory ([`Error::Overloaded`]).
     pub partition: Option<TopicPartition>,
     pub error: Error,
 }

@@ -35,7 +35,7 @@ use self::index_set::IndexSet;
 pub(crate) use self::key_index::KeyIndexes;
 pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
-pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
+pub use self::position::{OffsetLookup, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
 use crate::forward::Log;
 use crate::limits::Limit;
@@ -106,9 +106,8 @@ impl Subscription {
         })
     }
 
-    /// Chooses the partition to read first as a function of the current offsets, so that the choice varies as the
-    /// reader advances. With a fixed first partition, a backlog there would starve the other partitions of a reader
-    /// that subscribes again for every request.
+    /// Derives the partition to read first from the current offsets, so that it varies from one request to the next. If
+    /// every request started with the same partition, a backlog there would starve the others.
     pub(crate) fn begin_by_offsets(mut self) -> Self {
         let mut hasher = DefaultHasher::new();
         for cursor in &self.cursors {

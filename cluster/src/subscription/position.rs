@@ -54,7 +54,7 @@ pub enum OffsetQuery {
 
 /// A partition's offsets, and the result of an [`OffsetQuery`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OffsetAnswer {
+pub struct OffsetLookup {
     /// The first offset that the log holds.
     pub earliest: Offset,
     /// The high watermark: records below it are acknowledged.
@@ -78,7 +78,7 @@ pub struct OffsetAnswer {
 /// # Errors
 /// A disk error, or [`Error::LeaderUnavailable`] if the result depends on a high watermark that the leader has not
 /// established yet.
-pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
+pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetLookup, Error> {
     let offsets = partition.offsets();
     let PartitionOffsets { high_watermark: latest, last_stable, records_end, .. } = offsets;
     let earliest = partition.log_start();
@@ -95,7 +95,7 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
     if !is_end_known && !is_final {
         return Err(Error::LeaderUnavailable);
     }
-    Ok(OffsetAnswer {
+    Ok(OffsetLookup {
         earliest,
         latest,
         last_stable,
@@ -107,8 +107,8 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
 }
 
 impl StartPosition {
-    /// Returns how far a reader must already have read in order to request this position. A leader whose log ends
-    /// before that point may have been replaced.
+    /// Returns the offset that a reader has evidently already reached, given that it asks to start here. It is used to
+    /// detect a stale leader, whose log ends before that offset.
     pub(crate) fn seen(self) -> Seen {
         if let Self::Offset(offset) = self { Seen::Offset(offset) } else { Seen::Nothing }
     }

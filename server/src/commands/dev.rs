@@ -63,7 +63,8 @@ struct NodeProcess {
     client: Client,
     /// The node's process as started by `tidegate dev`; `None` once it has exited.
     child: Option<Child>,
-    /// Whether the child process has become ready. If not, the folder may be in use by another `tidegate dev`.
+    /// Whether the node's process has been ready at least once. A process that never became ready may have found its
+    /// folder in use by another `tidegate dev`.
     was_ready: bool,
 }
 
@@ -300,7 +301,7 @@ fn stop(nodes: &mut [NodeProcess]) {
 }
 
 impl NodeProcess {
-    /// Returns true exactly once, after the child process has exited.
+    /// Whether the node's process has exited since the previous call.
     fn has_ended(&mut self) -> bool {
         self.child.take_if(|child| !matches!(child.try_wait(), Ok(None))).is_some()
     }

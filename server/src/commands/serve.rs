@@ -38,7 +38,7 @@ pub(super) fn run(arguments: &NodeArguments, output: &Output) -> Result<(), Fail
     outcome
 }
 
-/// Makes new files readable by their owner only. RocksDB needs this; `storage::io` sets the mode itself.
+/// Sets the umask, so that new files, including those that RocksDB creates, are readable only by their owner.
 pub(super) fn keep_files_private() {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
 }

@@ -33,7 +33,7 @@ impl fmt::Display for Source {
 /// A key of the node's configuration with its value.
 #[derive(Clone)]
 pub struct Setting {
-    /// The key's name. If the definition's name contains `<name>`, that placeholder is filled in here.
+    /// The config's full name, such as `auth.jwt.corp.issuer` for the definition `auth.jwt.<name>.issuer`.
     pub key: String,
     /// The key's definition.
     pub definition: &'static Definition,

@@ -198,9 +198,10 @@ impl RawSettings {
         }
     }
 
-    /// Stores a cluster-wide config, and returns the name under which it was given. Flags override the environment,
-    /// which overrides the file. If one source sets the config in several units, the smaller unit wins (`.ms` over
-    /// `.hours`), as in Kafka.
+    /// Stores a cluster-wide config, and returns its name as the user wrote it.
+    ///
+    /// Flags override the environment, which overrides the file. Within one of these sources, a name with a smaller
+    /// unit takes precedence, as in Kafka: `log.retention.ms` overrides `log.retention.hours`.
     fn set_cluster(&mut self, setting: ClusterSetting) -> &'static str {
         let name = setting.config.definition.name;
         let given = setting.config.given;

@@ -381,7 +381,7 @@ fn mistakes() {
         assert!(problem.contains(words), "{key}={value}: {problem}");
     }
     let twice = problem(from_set(&[("auth.jwt.b.issuer", "https://id.example.org"), ("auth.jwt.b.audience", "a")]));
-    assert_eq!(twice, "auth.jwt.corp.issuer: auth.jwt.b.issuer has the same value");
+    assert_eq!(twice, "auth.jwt.corp.issuer: auth.jwt.b.issuer has the same value; each provider needs its own issuer");
 }
 
 /// A node has a Kafka listener if it is given one, or no listener at all. Beyond loopback, clients need credentials.

@@ -20,7 +20,8 @@ use crate::config::{Config, LogFormat};
 /// requests `/metrics`.
 const UPKEEP: Duration = Duration::from_secs(5);
 
-/// The buckets of all histograms of seconds: from a sync on a fast disk to the longest long poll.
+/// The bucket bounds of all histograms that measure durations, in seconds. They range from an fsync on a fast disk to
+/// the longest long poll.
 const SECONDS: &[f64] = &[
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0,
 ];

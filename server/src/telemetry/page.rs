@@ -14,12 +14,12 @@ use tidegate_types::metric;
 
 use super::process;
 
-/// The maximum number of topics with series of their own. Each topic has five series, and Prometheus keeps all series
-/// in memory.
+/// The maximum number of topics for which `/metrics` reports per-topic metrics. Each topic adds five time series, which
+/// Prometheus keeps in memory.
 const TOPICS_MAX: usize = 1_000;
-/// The maximum number of partitions with series of their own, two for each.
+/// The maximum number of partitions for which `/metrics` reports per-partition metrics. Each adds two time series.
 const PARTITIONS_MAX: usize = 2_000;
-/// The maximum number of queues with series of their own, 15 for each.
+/// The maximum number of queues for which `/metrics` reports per-queue metrics. Each adds 15 time series.
 const QUEUES_MAX: usize = 1_000;
 
 /// Renders the `/metrics` page. The broker's metrics are omitted while the node is starting.

@@ -8,8 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-/// When the process started, in ms since 1970-01-01 UTC. This is the time of the first call, which the node makes at
-/// its start.
+/// When the process started, in ms since 1970-01-01 UTC. The node initializes this value during startup.
 static STARTED_MS: LazyLock<i64> = LazyLock::new(|| SystemClock::new().wall().millis());
 
 /// Records the current time as the process's start time for the metrics.

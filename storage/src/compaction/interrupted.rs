@@ -38,9 +38,10 @@ pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Er
     Ok(())
 }
 
-/// Rejects a compacted segment whose offset range cannot have come from the segments that it would replace. The segment
-/// is in the file at `path` and covers the offsets from `base` to `end`. The check is needed because no CRC covers
-/// offsets: one flipped bit in the last batch could make the segment replace all later segments.
+/// Checks the offset range, `base` to `end`, of the segment that an interrupted compaction left at `path`. Fails if the
+/// range reaches into the active segment or ends in the middle of an old segment.
+///
+/// No CRC covers offsets. Without this check, one flipped bit could make the segment replace all later segments.
 fn check_covered(
     io: &dyn Io,
     directory: &Path,
@@ -83,8 +84,8 @@ pub(crate) fn with_swaps(io: &dyn Io, directory: &Path, segments: Files) -> Resu
     refused.into_iter().next().map_or(Ok(segments), Err)
 }
 
-/// Like [`with_swaps`], but omits the compacted segments that [`finish_interrupted`] would reject, and also returns the
-/// errors for those segments.
+/// Lists a log's segment files as they will be once an interrupted compaction is completed. A damaged compacted segment
+/// is left out of the list, and its error is returned separately.
 pub(crate) fn with_good_swaps(
     io: &dyn Io,
     directory: &Path,
@@ -113,7 +114,7 @@ pub(crate) fn with_good_swaps(
     Ok((segments, refused))
 }
 
-/// Returns the offset after the last batch of a file that was complete and synced before it was renamed.
+/// Reads a completely written segment file, and returns the offset after its last batch.
 fn end_of_whole(io: &dyn Io, path: &Path, base: Offset) -> Result<Offset, Error> {
     let file = io.open(path).map_err(Error::io("open", path))?;
     let corrupt = |position, reason| Error::Corrupt { path: path.to_owned(), position, reason };
@@ -121,7 +122,10 @@ fn end_of_whole(io: &dyn Io, path: &Path, base: Offset) -> Result<Offset, Error>
     let mut position = 0;
     let damage = scan(file.as_ref(), 0, &mut |at, batch| {
         if batch.header.first_offset() < end {
-            return Err(format!("the batch begins at offset {}, before {end}", batch.header.base_offset));
+            return Err(format!(
+                "the batch begins at offset {}, but the offsets before {end} are already in use",
+                batch.header.base_offset
+            ));
         }
         end = batch.header.last_offset().next();
         position = at + batch.bytes().len() as u64;

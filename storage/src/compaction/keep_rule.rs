@@ -18,9 +18,8 @@ pub(crate) struct KeepRule {
     pub(crate) now: Timestamp,
     /// Tombstones at or above this offset are kept even if their delete horizon has passed.
     pub(crate) tombstones_from: Offset,
-    /// The earliest delete horizon (the time at which a tombstone may be removed) among the tombstones kept so far. It
-    /// is used to schedule the next compaction. A tombstone without a horizon counts as having the latest possible
-    /// time.
+    /// The earliest time at which one of the tombstones kept so far may be removed. It is used to schedule the next
+    /// compaction. A tombstone that has no removal time yet counts as having the latest possible time.
     pub(crate) first_kept_horizon: Cell<Option<Timestamp>>,
 }
 

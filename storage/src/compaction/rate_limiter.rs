@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 /// The longest time that a throttled compaction sleeps before it checks whether it was cancelled.
 const NAP: Duration = Duration::from_millis(50);
-/// The limit on unused I/O allowance that a throttled compaction can save up, expressed as time at the full rate. It
-/// keeps a delayed compaction from catching up in one burst.
+/// How far a throttled compaction may catch up after it has fallen behind its allowed rate. The catch-up burst is
+/// limited to the bytes that the rate allows in this time.
 const SAVED: Duration = Duration::from_secs(1);
 
 /// Limits the bytes that a compaction run reads and writes per second.

@@ -34,7 +34,7 @@ pub struct Compacted {
     pub(crate) indexes: IndexFiles,
     /// The file's temporary path, which it has until it replaces the old segments.
     pub(crate) path: PathBuf,
-    /// The offset below which no transactional batch is left after this compaction, which removes aborted batches and
+    /// After this compaction, no batch below this offset is transactional. Compaction removes aborted batches, and
     /// turns committed batches into ordinary ones.
     pub(crate) cleaned_end: Offset,
     /// The last tombstone or keyless record that this compaction removed. Unlike other removed records, these were not
@@ -164,8 +164,8 @@ pub(crate) fn rewrite(
     }))
 }
 
-/// Returns the part of a batch that compaction keeps. `last_removal` tracks the last removed tombstone or keyless
-/// record. Aborted records do not count for it, because read-committed readers never received them.
+/// Returns the part of a batch that compaction keeps. If it removes a tombstone or a keyless record, stores that
+/// record's offset and leader epoch in `last_removal`. Records of aborted transactions never change `last_removal`.
 fn retained(
     batch: &StoredBatch,
     rule: &KeepRule,

@@ -28,8 +28,8 @@ pub struct Compactor {
     home: LogDirectory,
     shared: Arc<SegmentList>,
     note: CheckpointEntry,
-    /// The next time at which a tombstone can be removed, in ms since 1970. It lies in the past until a compaction run
-    /// has examined all tombstones.
+    /// The next time at which a tombstone can be removed, in ms since 1970. The initial value is in the past, so
+    /// tombstones are assumed to be due until a compaction has examined them all.
     tombstones_due: Arc<AtomicI64>,
 }
 
@@ -107,8 +107,8 @@ impl Compactor {
         arrivals.is_some_and(|it| self.shared.clock.time(now).millis().saturating_sub(it.first) > policy.lag_ms_max)
     }
 
-    /// Whether a compaction run is due just to remove expired tombstones. This applies only if `max.compaction.lag.ms`
-    /// is set: a tombstone still contains its key, which may itself be personal data.
+    /// Whether the log should be compacted just to remove expired tombstones, whose keys may be personal data. Always
+    /// false unless the topic sets `max.compaction.lag.ms`.
     fn has_due_tombstones(
         &self,
         facts: &[SegmentSummary],
@@ -250,9 +250,8 @@ impl Compactor {
         remove_if_there(self.home.disk.io.as_ref(), &self.home.directory.join(file_name(group[0].base, CLEANED)))
     }
 
-    /// Returns the first offset that is not compacted, according to the checkpoint. Returns the log start offset if the
-    /// saved offset is missing, lies before the log start, or is invalid because it lies above the active segment's
-    /// base offset.
+    /// Returns the first uncompacted offset, as saved in `cleaner-offset-checkpoint`. A valid value lies between the
+    /// log start offset and the active segment's base offset. If there is no valid value, returns the log start offset.
     fn first_dirty(&self, facts: &[SegmentSummary]) -> Offset {
         let active = facts.last().map_or(Offset::ZERO, |active| active.base);
         self.note.find().filter(|noted| *noted <= active).unwrap_or(Offset::ZERO).max(self.shared.log_start())

@@ -23,17 +23,18 @@ pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// The name of the checkpoint file that stores each partition's log start offset.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 
-/// The pseudo-topic of a checkpoint's last entry, whose offset field holds the CRC-32C of the other entries' lines.
+/// The topic name under which an offset checkpoint file stores its own checksum. That entry comes last, and its offset
+/// field holds the CRC-32C of the other entries' lines. Without it, one damaged digit could delete records.
 ///
-/// Without a checksum, one wrong digit could delete records, bring back deleted records, or make a replica keep records
-/// that were never acknowledged. Other programs ignore or remove the entry, and a file without it is accepted.
-/// [`RECOVERY_POINT`] has no checksum, because its entries are checked against the logs.
+/// A file without this entry is accepted, because other programs may remove it. [`RECOVERY_POINT`] never has one,
+/// because its offsets are checked against the logs.
 const CHECKSUM: &str = "__checksum";
 
 /// The name of the checkpoint file that stores the offset up to which each partition has been compacted.
 pub const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
 
-/// One checkpoint file and its entries. A change is durable when the call that made it returns.
+/// A checkpoint file that stores one offset for each partition. Each method that changes an offset syncs the file
+/// before it returns.
 #[derive(Debug)]
 pub(crate) struct OffsetCheckpoint {
     io: Arc<dyn Io>,
@@ -93,8 +94,8 @@ impl OffsetCheckpoint {
         self.offsets.lock().get(tp).copied()
     }
 
-    /// Saves the offsets of the given partitions, and keeps all other entries. `entries` is iterated under the
-    /// checkpoint's lock, so it sees every change that an earlier call saved.
+    /// Saves the offsets of the given partitions in the checkpoint file. Other partitions keep their offsets. The
+    /// checkpoint is locked while `entries` is iterated.
     ///
     /// # Errors
     /// [`Error::Io`]. The file then holds the old or the new entries; in memory the old ones stay.

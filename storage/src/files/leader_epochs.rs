@@ -52,7 +52,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Replaces the file atomically.
+    /// Writes the epochs to `leader-epoch-checkpoint`, replacing the file atomically.
     ///
     /// # Errors
     /// [`Error::Io`]; the old file then still exists.
@@ -66,7 +66,7 @@ impl LeaderEpochs {
         format!("0\n{}\n{lines}", self.0.len())
     }
 
-    /// Parses the file's content; `None` if it is malformed.
+    /// Parses the contents of `leader-epoch-checkpoint`; `None` if they are malformed.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut lines = std::str::from_utf8(bytes).ok()?.lines();
         if lines.next()? != "0" {
@@ -93,8 +93,9 @@ impl LeaderEpochs {
         &self.0
     }
 
-    /// Whether the leader epoch list reaches back to the log start offset. If it does not, the list is treated as lost.
-    /// A compacted log's list may start later, because it may have been rebuilt from the batches that compaction kept.
+    /// Whether the leader epoch list is complete, which means that its first epoch starts at or before `log_start`. In
+    /// a compacted log the first epoch may start later, because the list may have been rebuilt from the remaining
+    /// batches.
     pub(crate) fn covers(&self, log_start: Offset, was_compacted: bool) -> bool {
         self.0.first().is_some_and(|(_, start)| *start <= log_start || was_compacted)
     }
@@ -110,9 +111,13 @@ impl LeaderEpochs {
         self.0.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Returns the end offset of `epoch`: the first offset of the next epoch, or `log_end` for the latest epoch. If the
-    /// log does not have `epoch`, the result is for the closest earlier epoch; if there is none, it is the first offset
-    /// of the log's first epoch. Returns `None` if `epoch` is later than all of the log's epochs.
+    /// Returns the end offset of leader epoch `epoch`: the first offset of the next epoch, or `log_end` for the latest
+    /// one.
+    ///
+    /// If `epoch` is not in the list:
+    /// - Between two listed epochs, the result is for the earlier of them.
+    /// - Before all listed epochs, the result is the offset at which the first one starts.
+    /// - After all listed epochs, the result is `None`.
     pub(crate) fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         let later = self.0.partition_point(|(known, _)| known.get() <= epoch.get());
         let found = later.checked_sub(1).map_or(epoch, |place| self.0[place].0);

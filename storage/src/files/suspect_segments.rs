@@ -26,8 +26,8 @@ use crate::io::{File, Io};
 /// The marker file. It is empty, and says that a sync of the last segment in its directory has failed.
 pub(crate) const MARKER: &str = "sync-failed";
 
-/// The logs whose last segment must be copied after a failed sync. The set is also kept in memory, because the marker
-/// file may be impossible to write on a failing disk.
+/// The directories of the logs in which a sync has failed. The last segment of each must be rewritten to a new file. A
+/// marker file records the same fact, but a failing disk may not accept that file, so the set is kept in memory too.
 #[derive(Debug, Default)]
 pub(crate) struct SuspectSegments(Mutex<BTreeSet<PathBuf>>);
 

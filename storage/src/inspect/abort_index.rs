@@ -33,8 +33,9 @@ impl TransactionCheck {
         self.transactions.all_open().collect()
     }
 
-    /// Checks the `.txnindex` of the segment file `log`, which covers `offsets` and has just been read. The active
-    /// segment's index may end before or after these offsets.
+    /// Compares a segment's aborted transaction index (`.txnindex`) with the abort markers found in the segment file
+    /// `log`. Returns the first difference. The active segment's index is allowed to lag behind the segment or to run
+    /// ahead of it.
     pub(super) fn check(
         &mut self,
         io: &dyn Io,
@@ -79,7 +80,7 @@ impl TransactionCheck {
     }
 }
 
-/// Reads a `.txnindex` file, with a higher size limit than checkpoint files have.
+/// Reads and parses a segment's aborted transaction index (`.txnindex`).
 pub(super) fn read(io: &dyn Io, path: &Path) -> Result<SmallFile<Vec<AbortedTransaction>>, Error> {
     // A segment has at most 2 GiB, and a marker is more than twice as large as its entry.
     const BYTES_MAX: usize = 1 << 30;

@@ -20,7 +20,7 @@ use crate::files::partition_metadata::{parse_topic_id, partition_of};
 use crate::files::segment_files::SWAP;
 use crate::io::Io;
 
-/// The result of [`verify_all`].
+/// The problems that [`verify_all`] found in a data directory and its partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// The verification result of each partition, ordered by name.
@@ -50,12 +50,12 @@ pub fn verify(io: &dyn Io, directory: &Path) -> Result<Summary, Error> {
     Ok(summary)
 }
 
-/// Like [`verify`], but accepts a data directory as well as a partition's directory, and also checks the journal. A log
-/// whose last records are only in the journal is reported in a note and is not checked.
+/// Checks a data directory or one partition's directory for damage, including the journal (write-ahead log). A log
+/// whose last records are only in the journal is skipped, and the report says so.
 ///
-/// If a node is running, a batch may be read while it is written, or a file may be removed. Therefore, if there are
-/// findings, `again` decides whether to repeat the check; its argument is the number of checks so far. Only findings
-/// that every check reports are kept.
+/// A running node can cause false findings by changing files during the check. After a check with findings, `again`
+/// receives the number of checks so far, and returns whether to check once more. Only the findings that occur in every
+/// check are reported.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Directory`] if there is nothing to check.
@@ -96,7 +96,8 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
     Ok(report)
 }
 
-/// Repeats the check until it finds nothing or `again` returns false. Keeps only findings that every check reports.
+/// Repeats a check for damage until it finds nothing or `again` returns false. Keeps only the problems found every
+/// time, because a running node's writes can briefly look like damage.
 fn settled(
     again: &mut dyn FnMut(u32) -> bool,
     mut check: impl FnMut() -> Result<Summary, Error>,

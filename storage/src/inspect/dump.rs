@@ -125,12 +125,13 @@ pub enum DumpEntry {
     Property { key: String, value: String },
 }
 
-/// Whether [`show`] can decode `path`, judging by its name. This includes the journal directory.
+/// Whether `path` has the name of something that [`show`] can decode: an index, a checkpoint, another auxiliary file,
+/// or the directory of the journal (write-ahead log).
 pub fn is_small_file(path: &Path) -> bool {
     format_of(path).is_some() || path.ends_with(journal::DIRECTORY)
 }
 
-/// Like [`show`], for the journal's directory.
+/// Decodes the journal (write-ahead log) for `tidegate log dump`, and passes each entry to a callback.
 fn show_journal<E>(
     io: &dyn Io,
     path: &Path,
@@ -288,7 +289,7 @@ fn last_of(producer_id: i64, known: &ProducerEntry) -> Option<DumpEntry> {
     Some(DumpEntry::Producer { producer_id, epoch: known.epoch, last_sequence, last_offset })
 }
 
-/// Decodes an `.idempotency` file, including its expired entries.
+/// Decodes a producer state file (`.idempotency`), including the producers and idempotency keys that have expired.
 pub(super) fn decode_kept(bytes: &[u8]) -> Option<ProducerState> {
     let at_last = Moment { wall: Timestamp::from_millis(i64::MAX), monotonic: Duration::MAX };
     state_file::decode(bytes, IdempotencyConfig { window_ms: i64::MAX, entries_max: usize::MAX }, at_last)

@@ -102,7 +102,7 @@ impl Finding {
     }
 }
 
-/// The result of [`verify`](super::verify).
+/// The problems that a check of log files found, and how much data it checked.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The number of segments.
@@ -115,7 +115,7 @@ pub struct Summary {
     pub bytes: u64,
     /// Findings of lost or incorrect data.
     pub findings: Vec<Finding>,
-    /// Findings that the next startup corrects.
+    /// Problems that the next startup corrects without losing data.
     pub notes: Vec<Finding>,
 }
 

@@ -55,14 +55,14 @@ pub(super) fn root_of(directory: &Path) -> &Path {
         .map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
-/// Whether `root` is expected to have a journal (write-ahead log). This is true if it has a readable `meta.properties`,
-/// which distinguishes a data directory from a folder of copied partitions.
+/// Whether `root` should contain a journal (write-ahead log). A real data directory should, and is recognised by its
+/// readable `meta.properties`. A folder of copied partitions has no journal.
 fn has_journal(io: &dyn Io, root: &Path) -> bool {
     read_identity(io, root).is_ok_and(|identity| identity.is_some())
 }
 
-/// Removes the clean shutdown marker. Without the marker, startup requires a journal (write-ahead log), so an empty
-/// journal is created if it was omitted from a copy of the directory.
+/// Removes the clean shutdown marker. Also creates an empty journal (write-ahead log) if there is none, because a node
+/// does not start if both the marker and the journal are missing.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -73,7 +73,8 @@ pub(super) fn take_back_clean_stop(io: &dyn Io, root: &Path) -> Result<(), Error
     shutdown_marker::take_back(io, root)
 }
 
-/// Replays the journal (write-ahead log) in `root`. `mode` chooses the replay mode for each log's directory.
+/// Replays the journal (write-ahead log) in `root`. For each log's directory, `mode` chooses whether the batches are
+/// only compared with the segment or also written to it.
 fn replay_as(io: &dyn Io, root: &Path, mode: impl Fn(&Path) -> Result<Mode, Error>) -> Result<Option<Replayed>, Error> {
     let directory = root.join(DIRECTORY);
     let Some(checkpoint) = Checkpoint::read(io, &directory)? else {

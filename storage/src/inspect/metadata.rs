@@ -56,7 +56,8 @@ pub struct LostMetadata {
     _lock: Box<dyn Lock>,
 }
 
-/// Opens the metadata of a stopped node. The lock keeps the node from starting.
+/// Opens the metadata store of a stopped node. Also returns a lock on the data directory, which keeps the node from
+/// starting while it is held.
 ///
 /// # Errors
 /// [`Error::Directory`] if there is no metadata or a node is using the directory; otherwise as for [`KvStore::open`].

@@ -127,7 +127,7 @@ fn damaged_producers(io: &dyn Io, directory: &Path, entries: &[DirEntry]) -> Res
 }
 
 impl PartitionCheck {
-    /// The entries of `segment-checkpoint`.
+    /// The log's synced segments, as listed in its `segment-checkpoint` file.
     pub(super) fn known(&self) -> &[ManifestEntry] {
         self.manifest.value().map_or(&[], Vec::as_slice)
     }
@@ -143,7 +143,7 @@ impl PartitionCheck {
             .max(self.start)
     }
 
-    /// The leader epochs in the batches; `None` if they do not ascend.
+    /// The leader epoch list rebuilt from the log's batch headers; `None` if the epochs in them do not ascend.
     pub(super) fn epochs_of_batches(&self) -> Option<LeaderEpochs> {
         let mut all: Vec<(LeaderEpoch, Offset)> = Vec::new();
         for segment in &self.segments {
@@ -217,8 +217,8 @@ impl PartitionCheck {
         Ok(())
     }
 
-    /// Checks that the segments are contiguous and that no synced record is missing, and classifies any bytes after
-    /// each segment's last valid batch.
+    /// Checks that the segments are contiguous and that no synced record is missing. Invalid bytes at the end of a
+    /// segment are reported either as an incomplete write or as damage.
     fn check_order(&mut self, io: &dyn Io) -> Result<(), Error> {
         let synced = self.synced();
         let first = self.segments.first().map(|first| first.base);

@@ -40,8 +40,8 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Verifies the files and plans their repair. With `cut_all`, damaged logs are truncated even if the node could
-    /// open them.
+    /// Verifies the files and plans their repair. A damaged log that the node can still open is normally not truncated.
+    /// With `cut_all`, it too is truncated at the first damage.
     ///
     /// # Errors
     /// [`Error::Directory`] if a node uses the directory, if it is not a data directory, or if it has another format
@@ -149,9 +149,11 @@ impl Repair {
         Ok(())
     }
 
-    /// Returns the plans in the order in which they must be applied: first for the journal (write-ahead log), then for
-    /// the partitions, then for the data directory's top-level files. If the journal is damaged or has records that the
-    /// segments lack, only the journal's plan is returned; apply it and plan again to get the rest.
+    /// Returns the repair plans in the order in which to apply them: the journal (write-ahead log), the partitions, and
+    /// the data directory's top-level files.
+    ///
+    /// If the journal needs a repair or a replay, only its plan is returned. Apply that plan, then plan again for the
+    /// rest.
     pub fn plans(&self) -> &[RepairPlan] {
         &self.plans
     }
@@ -338,7 +340,7 @@ fn make_indexes(io: &dyn Io, remade: &RebuiltIndex) -> Result<ManifestEntry, Err
     let mut end = remade.base;
     scan(file.as_ref(), 0, &mut |position, batch| {
         if position >= remade.bytes {
-            return Err("reached the end of the verified part".to_owned());
+            return Err("the index rebuild reached the end of the segment's verified bytes".to_owned());
         }
         segment.note(&batch.header);
         end = batch.header.last_offset().next();

@@ -158,9 +158,9 @@ pub struct RepairPlan {
     pub actions: Vec<RepairAction>,
     /// The range of records that the log will no longer have after the repair.
     pub lost: Option<DataLoss>,
-    /// Transactions that have records but no commit or abort marker in the part of the log that the repair keeps. If
-    /// such a transaction has already ended, the node aborts it in this partition, even if it was committed in other
-    /// partitions.
+    /// The transactions that will have records but no commit or abort marker in the repaired log. If one of them has
+    /// already ended, the node aborts it in this partition. A committed transaction can therefore lose its records here
+    /// and keep them in other partitions.
     pub unfinished: Vec<OpenTransaction>,
     /// The number of bytes that the repair removes from the log and saves in a separate directory.
     pub aside_bytes: u64,
@@ -194,8 +194,8 @@ struct Parts<'a> {
     end: Option<Offset>,
 }
 
-/// Plans the repair of a partition. With `cut_all`, the log is truncated at the first damage even if the node would
-/// open it.
+/// Plans the repair of a partition. A damaged log that the node can still open is normally not truncated. With
+/// `cut_all`, it too is truncated at the first damage.
 pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     let mut plan = RepairPlan { directory: check.directory.clone(), ..RepairPlan::default() };
     let all = || check.summary.findings.iter().chain(&check.summary.notes);
@@ -248,8 +248,8 @@ pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     plan
 }
 
-/// Decides which segments the repair keeps, truncates or moves away. A segment is not kept if it overlaps an earlier
-/// segment, or comes after missing offsets or after the segment that is truncated.
+/// Decides which segments the repair keeps, truncates or moves out of the log. A segment that overlaps an earlier one
+/// is moved out. So is every segment that follows missing offsets or a truncated segment.
 fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -> Parts<'a> {
     let mut parts = Parts::default();
     let mut is_broken = false;
@@ -286,8 +286,9 @@ fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -
     parts
 }
 
-/// Returns the base offset of a new, empty segment if one is needed: either no segment is kept, or the last kept
-/// segment is compacted and therefore cannot be the active segment.
+/// Returns the base offset of the empty active segment that the repair must create, if any. One is needed if the repair
+/// keeps no segment. One is also needed if the last kept segment has offset gaps, which an active segment must not
+/// have.
 fn begin<'a>(check: &'a PartitionCheck, parts: &mut Parts<'a>) -> Option<Offset> {
     let ends_early = parts.end.is_some_and(|end| end < check.start);
     let is_empty = check.segments.is_empty() && check.synced() > Offset::ZERO;

@@ -27,7 +27,7 @@ pub(super) struct SegmentExpectation<'a> {
     pub(super) known: Option<&'a ManifestEntry>,
     /// Whether offsets may be missing, because the log was compacted.
     pub(super) may_have_gaps: bool,
-    /// All records below this offset were synced. Only synced records can have been compacted.
+    /// The offset below which all of the log's records are known to have been synced to disk.
     pub(super) synced: Offset,
     /// Whether the index files with this base offset belong to this segment. False for a compacted segment that does
     /// not have its final `.log` name yet, because the index files still describe the segment that it replaces.
@@ -49,11 +49,11 @@ pub(super) struct SegmentCheck {
     pub(super) valid: ValidPart,
     /// The damage that follows the valid part.
     pub(super) damage: Option<Damage>,
-    /// The end offset of the valid batches that follow the damage, if there are any.
+    /// If the segment has valid batches after its damaged part, the offset after the last of them.
     pub(super) valid_after_damage: Option<Offset>,
     /// A position where offsets are missing although the log was not compacted.
     pub(super) gap: Option<OffsetGap>,
-    /// Whether offsets are missing, for any reason.
+    /// Whether the segment has offset gaps, whether from compaction or from damage.
     pub(super) has_gaps: bool,
     pub(super) indexes: Indexes,
     /// Whether the segment matches its entry in `segment-checkpoint`; `None` if it has no entry.
@@ -332,7 +332,8 @@ impl<'a> SegmentScan<'a> {
         }
     }
 
-    /// Returns the reason why the segment's valid part ends: either `damage` or an offset gap.
+    /// Returns a description of the segment's first corruption, if any. This is normally `damage`, the error that
+    /// stopped the scan. In an uncompacted log, an earlier jump in the offsets may be reported instead.
     fn find_damage(&mut self, damage: Option<String>) -> Option<String> {
         let fits = self.expected.next.is_none_or(|next| self.valid.end == next);
         let is_damage = !self.expected.may_have_gaps && (damage.is_some() || !fits);

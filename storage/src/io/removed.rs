@@ -15,15 +15,17 @@ use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How many pages of a deleted file are freed at a time. This is the size of the largest folio (a unit of several
-/// pages) in Linux's page cache. Truncating within a folio would zero bytes that `sendfile` has yet to send.
+/// A large deleted file is freed gradually, by truncating this many pages at a time. The number matches the largest
+/// unit (folio) of Linux's page cache, because truncating within a unit would zero bytes that `sendfile` has yet to
+/// send.
 const STEP_PAGES: u64 = 2_048;
 /// The pause after each step of gradually truncating a deleted file, as a multiple of the time that the step took.
 const PAUSE_FACTOR: u32 = 2;
 /// The longest pause between the steps of gradually truncating a deleted file. It applies when a slow sync has delayed
 /// a step.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
-/// The maximum number of closed files queued for gradual freeing. Any further files are freed at once.
+/// The maximum number of deleted files that may wait for their disk space to be freed gradually in the background. If
+/// the queue is full, a further file's space is freed in one step.
 const WAITING_MAX: usize = 32;
 
 /// An open file. Dropping the last handle of a large deleted file frees the file's blocks in the background.
@@ -43,7 +45,8 @@ impl Handle {
         Self { file, had_link }
     }
 
-    /// Opens an existing file for reading and writing. Its content stays until the handle is closed.
+    /// Opens an existing file for reading and writing. Even if the file is deleted, it stays readable until the handle
+    /// is closed.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let open = || OpenOptions::new().read(true).write(true).open(path).map(Self::new);
         let handle = open()?;

@@ -47,8 +47,8 @@ pub(crate) struct Checkpoint {
     pub(crate) first_file: usize,
     /// The sequence number of the oldest frame (journal write) that recovery must replay.
     pub(crate) first_frame: u64,
-    /// For each log that was truncated or removed, the first frame (journal write) to replay. Its batches in earlier
-    /// frames are ignored.
+    /// For each log that was truncated or removed, the sequence number of the first journal write that recovery may
+    /// replay into it. Replaying earlier writes would bring back removed records.
     pub(crate) voided: BTreeMap<LogKey, u64>,
 }
 

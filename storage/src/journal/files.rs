@@ -122,8 +122,8 @@ pub(crate) fn read_frames(
     Ok(lost)
 }
 
-/// Reads the frame (journal write) at the start of `within` into `buffer`, if there is one whose number is at least
-/// `next`. Frames left over from an earlier use of the file have smaller numbers.
+/// Reads one frame (journal write) into `buffer`, from the start of the byte range `within`. Ignores a frame whose
+/// sequence number is below `next`, because it is left over from before the file was reused.
 fn read_frame(
     file: &dyn File,
     within: Range<u64>,

@@ -147,8 +147,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Applies `grow`, a callback that adds or frees a file, to the journal (write-ahead log). Does nothing if the
-    /// journal is not open for writing.
+    /// Runs the callback `grow`, which gives the journal (write-ahead log) more space by adding a file or by marking an
+    /// old one as reusable. Does nothing if the journal is not open for writing.
     fn grow(&self, grow: impl FnOnce(&mut OpenJournal)) {
         self.change(|state| {
             if let Some(open) = state.open() {

@@ -88,7 +88,7 @@ pub struct Journal {
     frame: Mutex<Vec<u8>>,
     /// Held while journal files are created, freed or emptied, so that only one thread does this at a time.
     maintenance: Mutex<()>,
-    /// A copy of [`State::is_accepting`] that appends can read without a lock.
+    /// Whether the journal accepts appends. This is a copy of [`State::is_accepting`] that can be read without a lock.
     is_accepting: AtomicBool,
     is_stopped: AtomicBool,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -149,11 +149,12 @@ impl Journal {
         }
     }
 
-    /// Writes as many of the leading `groups` (each holds batches of one log) as fit into one journal write, and syncs
-    /// the journal. Returns how many groups are now durable. A result of 0 means that the first group is too large, or
-    /// that the journal is full or closed.
+    /// Writes batches to the journal (write-ahead log) in one write, and syncs it. Each of `groups` holds the batches
+    /// of one log. They are taken in order, for as long as they fit.
     ///
-    /// The logs count as depending on the journal even if the write fails, because the data may still be on disk.
+    /// Returns how many groups are now durable. This is 0 if the first group is too large, or the journal is full or
+    /// closed. A failed write may still have reached the disk, so its logs are marked as having batches in the journal
+    /// too.
     pub(crate) fn commit(&self, groups: &[Group<'_>]) -> usize {
         let mut frame = self.frame.lock();
         let reserved = self.change(|state| {
@@ -204,8 +205,8 @@ impl Journal {
         self.state.lock().logs.get(&log).is_some_and(|log| log.unsettled.is_some())
     }
 
-    /// Makes future replays ignore the batches that the selected logs have in the journal so far. `is_void` selects the
-    /// logs: it is called with the key and directory of each log that has batches in the journal.
+    /// Invalidates the batches that some logs have in the journal (write-ahead log), so that recovery does not replay
+    /// them. `is_void` receives each log's key and directory, and returns true to invalidate its batches.
     ///
     /// # Errors
     /// [`Error::Io`]. A replay may then still apply the batches.
@@ -236,8 +237,8 @@ impl Journal {
     }
 }
 
-/// Returns how many of the leading groups (each holds batches of one log) fit into a frame (one journal write) of at
-/// most `bytes_max` bytes, and the size of that frame. Returns `None` if no group fits.
+/// Counts how many of `groups`, taken in order, fit into one journal write of at most `bytes_max` bytes. A group holds
+/// the batches of one log. Returns the count and the write's size, or `None` if no group fits.
 fn one_frame(groups: &[Group<'_>], bytes_max: u64) -> Option<(usize, u64)> {
     let sizes = groups.iter().zip(1..).scan(0, |data_bytes, (group, count)| {
         *data_bytes += u64::from(group.entry.bytes);

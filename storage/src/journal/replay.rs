@@ -28,9 +28,9 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 /// the batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Only detects which batches the segment lacks.
+    /// The replay writes nothing. It only detects which of the journal's batches the segment lacks.
     Check,
-    /// Writes the batches that the segment lacks.
+    /// The replay writes only those of the journal's batches that the segment lacks.
     Complete,
     /// Writes all of the journal's batches, even those that the segment seems to have, because after a failed sync the
     /// page cache may show bytes that are not on the disk.

@@ -6,8 +6,8 @@
 /// The number of files that the journal (write-ahead log) writes to in rotation.
 pub(super) const FILES: usize = 4;
 
-/// When this many of the four journal (write-ahead log) files are in use, logs with batches in the oldest file must
-/// sync their segments, so that the file can be reused. They have until the third and fourth files are full.
+/// The number of journal (write-ahead log) files in use at which the node starts to free the oldest one. To free it,
+/// every log with batches in that file syncs its own segment. The journal has four files, so writes continue meanwhile.
 const SETTLE_FILES: u64 = 3;
 
 /// The location of a frame (one journal write) in the journal's files.
@@ -100,15 +100,17 @@ impl Ring {
         self.files += 1;
     }
 
-    /// Returns the sequence number below which journal files should be freed. Logs whose batches are durable only in
-    /// those files must sync their segments now.
+    /// Returns the sequence number of the oldest journal (write-ahead log) file that may stay in use. Logs with batches
+    /// in older files must sync their segments now, so that those files can be reused.
     pub(super) fn due_before(&self) -> u64 {
         (self.next.file_seq + 2).saturating_sub(SETTLE_FILES)
     }
 
-    /// Determines how far the start of the journal (write-ahead log) can advance, which frees the files before it.
-    /// `needed` is the oldest file with batches that are not yet synced in their segment. Returns the sequence numbers
-    /// of the new first file and of its first write, or `None` if no file can be freed.
+    /// Finds a later point at which a replay of the journal (write-ahead log) can start, so that older files can be
+    /// reused. `needed` is the oldest file that some log still depends on.
+    ///
+    /// Returns the new starting point as (file sequence number, write sequence number), or `None` if no file can be
+    /// freed.
     pub(super) fn later_start(&self, needed: Option<u64>) -> Option<(u64, u64)> {
         let file_seq = needed.unwrap_or(u64::MAX).min(self.next.file_seq);
         (file_seq > self.first_file_seq).then(|| (file_seq, self.first_frames[file_of(file_seq)]))

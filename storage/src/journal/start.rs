@@ -20,7 +20,7 @@ use crate::io::Io;
 
 /// The maximum number of threads that sync segments after the journal is replayed at startup.
 const SYNC_THREADS_MAX: usize = 8;
-/// The minimum number of segments for each sync thread.
+/// The minimum number of segments per thread when segments are synced in parallel after the journal is replayed.
 const SEGMENTS_PER_THREAD: usize = 16;
 
 /// Appends repair advice for the operator to the error about a damaged journal.
@@ -70,12 +70,13 @@ impl Journal {
         }
     }
 
-    /// Replays the journal into the logs in `root` and syncs them, before any log is opened. Returns for each log the
-    /// offset below which its records are synced. If the replay fails for a log, the journal keeps that log's records,
-    /// and [`Journal::replay_log`] tries again.
+    /// Replays the journal (write-ahead log) into the logs in `root`, and syncs them. Runs before any log is opened.
+    /// Returns the offset up to which each log is now synced.
+    ///
+    /// If the replay fails for one log, its records stay in the journal so that [`Journal::replay_log`] can retry.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if frames are lost; [`Error::Io`] if the journal cannot be read.
+    /// [`Error::Corrupt`] if part of the journal is lost; [`Error::Io`] if the journal cannot be read.
     pub(crate) fn replay_all(&self, root: &Path) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
         let checkpoint = self.checkpoint.lock();
         if checkpoint.files == 0 {

@@ -32,10 +32,9 @@ impl MetadataBatch {
 }
 
 impl KvStore {
-    /// Applies a batch of changes: first the deletes, then the puts.
+    /// Applies a batch of metadata changes: first the deletes, then the puts.
     ///
-    /// The write is not synced. If a crash loses it, the changes are applied again from the Raft log, which still has
-    /// them because only a later write can purge them.
+    /// The write is not synced. If a crash loses it, the node applies the changes again from the Raft log.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -45,8 +44,8 @@ impl KvStore {
         self.write(batch, Sync::Later)
     }
 
-    /// Replaces all metadata with `state`, and the stored snapshot with `from`, in one write. The write is synced,
-    /// because the Raft log lacks the entries that lead from the old state to the new one.
+    /// Installs a Raft snapshot in one write: stores the snapshot `from`, and replaces all metadata with `state`. The
+    /// write is synced, because after a crash this node could not rebuild the new state from its own Raft log.
     ///
     /// # Errors
     /// [`Error::Kv`].

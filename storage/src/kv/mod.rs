@@ -94,7 +94,8 @@ impl KvStore {
         self.node_id
     }
 
-    /// Closes the files. The store can then be opened again. All later calls return an error.
+    /// Closes the RocksDB database, so that a new `KvStore` can open the same directory. Any later read or write
+    /// through this `KvStore` returns an error.
     pub fn close(&self) {
         let db = self.db.write().take();
         drop(db);

@@ -23,11 +23,11 @@ pub(super) fn put(batch: &mut WriteBatch, snapshot: &StoredSnapshot) {
 }
 
 impl KvStore {
-    /// Replaces the stored snapshot. Returns false if the stored snapshot is newer, which can happen when one is
-    /// received while `snapshot` is being built.
+    /// Stores a Raft snapshot in place of the previous one. Returns false and stores nothing if the stored snapshot is
+    /// newer.
     ///
-    /// The write is not synced. If a crash loses it, any later purge of the Raft log is lost too, so the entries that
-    /// the snapshot covers still exist.
+    /// The write is not synced. This is safe because a crash that loses it also loses all later writes, including the
+    /// purge of the Raft log entries that the snapshot covers.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].

@@ -40,10 +40,11 @@ impl DetachedSync {
 }
 
 impl PartitionLog {
-    /// Whether the next sync can run in the background, with [`PartitionLog::detach_sync`]. The log must be writable
-    /// and have unsynced records. In addition, no update of `segment-checkpoint` (the list of synced segments) may be
-    /// due, because that requires a fully synced log. An update is due for the log's first records and after every 64
-    /// MiB.
+    /// Whether the log's next sync can run in the background while appends continue. The log must be writable and have
+    /// unsynced records.
+    ///
+    /// Returns false if the sync must also update `segment-checkpoint`, the list of synced segments, because that
+    /// update needs a fully synced log.
     pub(crate) fn can_detach_sync(&self) -> bool {
         let is_plain =
             self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
@@ -92,9 +93,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Syncs the log first if an append of `incoming_bytes` would leave more unsynced data than recovery tolerates. A
-    /// crash can tear all unsynced data, and recovery rejects the log as corrupt if the torn part exceeds
-    /// `UNSYNCED_BYTES_MAX`, which is about the size of the largest request.
+    /// Syncs the log if appending `incoming_bytes` would leave more than `UNSYNCED_BYTES_MAX` bytes unsynced. After a
+    /// crash, recovery would mistake a longer incomplete write for corruption.
     pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
         let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
         if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX {

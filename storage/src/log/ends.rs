@@ -7,11 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::{Offset, TopicPartition};
 
-/// The written and synced end offsets of one log. The log updates them, and they remain available after it is closed.
+/// The written and synced end offsets of one log. They remain available after the log is closed.
 ///
-/// The node first collects the offsets for its checkpoints and writes them later, and the log may be truncated in
-/// between. The old offset must not be written then, because recovery rejects a log that ends before its recovery
-/// point. Each offset is therefore capped by these values when it is written.
+/// Offsets are capped at these values just before they are written to a checkpoint file. This prevents a concurrent
+/// truncation from leaving a recovery point beyond the log's end, which recovery would reject.
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds {
     written: AtomicU64,
@@ -51,8 +50,8 @@ impl AllLogEnds {
         self.lock().retain(|tp, _| is_kept(tp));
     }
 
-    /// Caps each offset that is about to be checkpointed at its log's current end, as `end` returns it, because the log
-    /// may have been truncated meanwhile. The end is read only when the iterator yields the offset.
+    /// Lowers each offset that is about to be checkpointed to its log's current end, in case the log has been truncated
+    /// since the offset was collected. `end` chooses between the log's written end and its synced end.
     pub(crate) fn bounded<'a>(
         &self,
         offsets: &'a BTreeMap<TopicPartition, Offset>,

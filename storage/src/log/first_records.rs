@@ -22,19 +22,17 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Whether the next sync may have to record in `segment-checkpoint` that the log is no longer empty, which lets
-    /// recovery detect the loss of the first records. Always false for a topic that does not sync each append, because
-    /// such a topic may lose them anyway.
+    /// Whether the log has received its first records, but has not yet noted in a checkpoint that it is no longer
+    /// empty. Recovery needs that note to detect the loss of those records. Always false for a topic that does not sync
+    /// each append.
     pub(super) fn has_unsaved_first_records(&self) -> bool {
         let is_first =
             self.active.as_ref().is_some_and(|active| active.shared().base == Offset::ZERO && active.bytes() > 0);
         is_first && self.config.syncs_each_append && self.active_entry.is_none() && !self.saved.records
     }
 
-    /// Saves the fact that the log is no longer empty, by listing its first segment in `segment-checkpoint`. Recovery
-    /// can then detect the loss of the log's first records. Does nothing if a recovery point already shows that the log
-    /// had records. The log must be fully synced. The entry has no index checksums, so recovery still reads the
-    /// segment.
+    /// Notes in `segment-checkpoint` that the log is no longer empty, so that recovery can detect the loss of its first
+    /// records. Does nothing if the log's recovery point already shows this. The log must be fully synced.
     pub(crate) fn save_first_records(&mut self) {
         let Some(active) = self.active.as_ref().filter(|_| self.has_unsaved_first_records()) else { return };
         self.saved.records = self.checkpoints.recovery_point.get() > Offset::ZERO;

@@ -31,8 +31,8 @@ impl PartitionLog {
             && self.active.as_ref().is_some_and(|active| !active.has_unsynced_cut() && is_plain(active.bytes()))
     }
 
-    /// Whether an append of about `bytes` bytes that ends at offset `end` needs no I/O other than one write to the page
-    /// cache and a journal (write-ahead log) sync.
+    /// Whether an append of about `bytes` bytes, ending at offset `end`, is cheap. A cheap append can be made durable
+    /// through the journal (write-ahead log), and needs no segment roll, new leader epoch or checkpoint write.
     pub fn is_quick_append(&self, bytes: u64, end: Offset, epoch: LeaderEpoch) -> bool {
         self.saved.existence
             && self.fits_journal(bytes)

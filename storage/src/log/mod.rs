@@ -67,8 +67,8 @@ pub(crate) struct Recovered {
     pub(crate) log_end: Offset,
 }
 
-/// Caches which facts about the log are already saved in the checkpoints. Looking them up each time could block,
-/// because a checkpoint is locked while it is written.
+/// Remembers whether the checkpoint files already show that this log exists and that it has had records. Asking a
+/// checkpoint each time could block, because it is locked while it is written.
 #[derive(Debug)]
 struct SavedState {
     /// Whether a checkpoint shows that the log exists.
@@ -83,7 +83,8 @@ pub struct PartitionLog {
     disk: Disk,
     directory: PathBuf,
     config: LogConfig,
-    /// The segment that receives appends. `None` only if [`PartitionLog::begin_at`] has failed partway.
+    /// The segment that receives appends. `None` only after an attempt to empty the log ([`PartitionLog::begin_at`])
+    /// has failed partway.
     active: Option<ActiveSegment>,
     shared: Arc<SegmentList>,
     /// The current time, as last given to the log. It is recorded as the arrival time of subsequent appends.
@@ -112,10 +113,11 @@ pub struct PartitionLog {
     producer_files: ProducerFiles,
     /// Whether the producer state must be reloaded, because it includes records that are no longer in the log.
     must_reload_producers: bool,
-    /// Whether a failed [`PartitionLog::install`] may have left an unused compacted segment on disk.
+    /// Whether a failed compaction may have left a `.log.swap` file on disk that the log does not use.
     has_abandoned_swap: bool,
-    /// The offset gaps in the current leader's compacted log for which this follower has already truncated. A follower
-    /// truncates and fetches again if a gap may hide the marker of an open transaction, but only once for each gap.
+    /// The offset gaps in the leader's log that this follower has already handled. Compaction may have removed a
+    /// transaction marker in such a gap, so the follower truncates and fetches the transaction again. This list keeps
+    /// it from doing that twice for one gap.
     passed_gaps: Vec<Range<Offset>>,
     /// A truncation that failed partway and must still be completed.
     truncation: Option<Truncation>,
@@ -123,8 +125,8 @@ pub struct PartitionLog {
     poisoned: Option<String>,
 }
 
-/// The active segment's entry in `segment-checkpoint` is updated each time this many more bytes have been synced. After
-/// a kill, recovery therefore reads little more than this amount of each log.
+/// The number of bytes after which a log again saves, in `segment-checkpoint`, how much of its active segment is
+/// synced. Recovery skips the saved part, so after the process is killed it scans little more than this amount per log.
 const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
 
 /// Tracks the batches that a log has written, or is about to write, to the journal (write-ahead log).
@@ -421,9 +423,9 @@ impl PartitionLog {
         }
     }
 
-    /// Makes the log reject further writes after a failed write or sync. The returned error always says that records
-    /// may have been written, even if the cause is a full disk, because the kernel may accept a write and report the
-    /// full disk only at the sync.
+    /// Makes the log reject further writes after a failed write or sync. Returns the error for the caller, which says
+    /// that the records may have been written. This holds even for a full disk, which the kernel may report only at the
+    /// sync.
     fn poison(&mut self, error: &Error) -> Error {
         self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
         self.close_to_writes(error)

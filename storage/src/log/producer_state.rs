@@ -68,8 +68,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the producer state at a segment roll, if the log has grown by at least the size of the state file since
-    /// the last save, or if all of the log's records are deleted. The log must be synced.
+    /// Saves the producer state at a segment roll. To limit I/O, the save is skipped until the log has grown by the
+    /// size of the state file. It is never skipped if all of the log's records are deleted. The log must be synced.
     pub(super) fn save_producers_at_roll(&mut self) {
         if self.log_start() == self.log_end {
             // All records of the segment are deleted already, so the next startup removes it.
@@ -217,9 +217,10 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Lists the offsets of the `.idempotency` and `.snapshot` files, in order. Removes files beyond the log end
-    /// offset, because once the log grew past them they would describe records that it does not have. Marks each
-    /// `.txnindex` as stale until it is checked.
+    /// Lists the offsets of the producer state files (`.idempotency` and `.snapshot`), in order. Deletes the files
+    /// beyond the log end offset, which describe records that the log no longer has.
+    ///
+    /// Also marks each aborted transaction index (`.txnindex`) as stale, until recovery has checked it.
     fn list_producer_files(&mut self) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
         let io = self.disk.io.as_ref();
         let mut saved = Vec::new();

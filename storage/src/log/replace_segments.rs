@@ -72,12 +72,14 @@ impl PartitionLog {
     }
 
     /// Replaces the old segments with the compacted segment. When this returns, new reads use the compacted segment,
-    /// even after a restart. Returns `None` and changes nothing if the log no longer has all of the old segments, or if
-    /// the producer state of the removed records cannot be saved.
+    /// even after a restart.
+    ///
+    /// Returns `None` and changes nothing if one of the old segments has left the log meanwhile, or if the producer
+    /// state cannot be saved first.
     ///
     /// # Errors
     /// [`Error::Poisoned`] or [`Error::Io`]. After an I/O error the log remains usable, but must not be compacted until
-    /// the next startup, which finds either the old segments or the compacted one.
+    /// the next startup.
     pub fn install(&mut self, compacted: Compacted) -> Result<Option<ReplacedSegments>, Error> {
         self.check_poison()?;
         let mut segments = Vec::clone(&self.shared.segments.load());

@@ -20,8 +20,8 @@ use super::PartitionLog;
 use crate::Error;
 use crate::transactions::{end_of, missing_offsets};
 
-/// The maximum number of offset gaps in the leader's compacted log that a follower remembers. A follower truncates and
-/// fetches again if a gap may hide a transaction marker, and remembers the gap to avoid doing so twice.
+/// The maximum number of already handled offset gaps that a follower remembers. A gap in the leader's compacted log can
+/// make the follower truncate and fetch again. Remembering the gap keeps it from doing so twice.
 const PASSED_GAPS_MAX: usize = 1024;
 
 impl PartitionLog {
@@ -68,20 +68,17 @@ impl PartitionLog {
         Ok(if own_epoch == epoch { None } else { self.last_epoch() })
     }
 
-    /// Appends the leader's batches at their original offsets. Offsets must increase, and epochs must not decrease. The
-    /// first batch may start before [`PartitionLog::log_end`] if it also contains that offset, which happens when the
-    /// leader's log starts within a batch. The batch then replaces the end of this log, because leader epochs cannot
-    /// show whether the records below the leader's log start offset match.
+    /// Appends the leader's batches to a follower's log, at their original offsets. Offsets must increase, and leader
+    /// epochs must not decrease. If the batches have offset gaps, call [`PartitionLog::go_back_for_gap`] first.
     ///
-    /// If the batches have offset gaps, the caller must call [`PartitionLog::go_back_for_gap`] first.
-    ///
-    /// The batches may take several writes. After an error [`PartitionLog::log_end`] says how many of them were
-    /// written.
+    /// The first batch may straddle this log's end offset, which happens when the leader's log starts within a batch.
+    /// That batch then replaces the records that it overlaps.
     ///
     /// # Errors
-    /// [`Error::OutOfSequence`] if the batches do not fit this log. None of them was written, but the end of the log
-    /// may have been removed. The follower has to fetch again from [`PartitionLog::log_end`]. Otherwise as
-    /// [`PartitionLog::append`].
+    /// [`Error::OutOfSequence`] if the batches do not continue this log. None of them was written, but the log may have
+    /// been truncated, so fetch again from [`PartitionLog::log_end`].
+    ///
+    /// Other errors are those of [`PartitionLog::append`]. Some batches may then have been written already.
     pub fn append_replicated(&mut self, batches: &[SequencedBatch]) -> Result<(), Error> {
         self.check_poison()?;
         if let Some(first) = batches.first().map(|batch| &batch.header)
@@ -144,12 +141,10 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Finds the first offset gap in `batches` that may have contained the marker of a transaction that is open in this
-    /// log.
+    /// Finds the first offset gap in the leader's `batches` at which this follower has an open transaction. The
+    /// leader's compaction may have removed that transaction's commit or abort marker there.
     ///
-    /// Compaction removes a marker only after it has processed the transaction's batches. A gap therefore cannot hide
-    /// the marker of a transactional batch that the same leader sent together with the gap or later. This is why a
-    /// follower truncates at most once for each gap.
+    /// A gap is skipped if the follower has already truncated and fetched again because of it.
     fn gap_in_transaction(&self, batches: &[SequencedBatch]) -> Option<Range<Offset>> {
         let transactions = self.shared.transactions.read();
         let mut ended = HashSet::new();

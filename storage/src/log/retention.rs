@@ -42,7 +42,7 @@ pub struct RetentionHold {
     pub ms: i64,
 }
 
-/// A topic without `delete` in its cleanup policy has no retention limits.
+/// Reads the retention limits from a topic's configs. There are no limits unless `cleanup.policy` includes `delete`.
 impl From<&TopicConfig> for RetentionPolicy {
     fn from(config: &TopicConfig) -> Self {
         if !config.cleanup_policy.delete {

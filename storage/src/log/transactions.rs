@@ -86,9 +86,11 @@ impl PartitionLog {
         self.directory.join(file_name(base, INDEX_SUFFIX))
     }
 
-    /// Starts rebuilding the transaction state, continuing from the state `saved` at offset `at`. The rebuild starts at
-    /// the first segment instead if there is no saved state, `at` precedes that segment, or a `.txnindex` does not
-    /// match its saved checksum.
+    /// Starts rebuilding the log's transaction state. The rebuild normally continues from `saved`, the state at offset
+    /// `at`. It starts from the first segment instead if:
+    /// - there is no saved state,
+    /// - `at` lies before the first segment, or
+    /// - an aborted transaction index (`.txnindex`) does not match its saved checksum.
     pub(super) fn begin_replay(&mut self, saved: Option<Transactions>, at: Offset) -> Result<Replay, Error> {
         let first = self.shared.segments.load().first().map_or(self.log_end, |first| first.base);
         let had_transactions = saved.as_ref().is_some_and(Transactions::is_used)
@@ -112,8 +114,8 @@ impl PartitionLog {
         })
     }
 
-    /// Builds the transaction state of a log that has no transactions in `offsets`. The state includes the offset after
-    /// the last record, which is not saved on disk, so this searches the log for it.
+    /// Builds the transaction state of a log that has no transactions in `offsets`. Reads the log to find where its
+    /// last record ends, because the state needs that offset and no file stores it.
     fn without_transactions(&self, offsets: Range<Offset>) -> Result<Transactions, Error> {
         let end = offsets.end;
         match self.reader().find_records_end(offsets) {
@@ -185,7 +187,7 @@ pub(super) struct Replay {
     /// The base offset of the first segment.
     first: Offset,
     high_watermark: Offset,
-    /// Whether the log was compacted. During a truncation, even its active segment may have gaps.
+    /// Whether the log may have offset gaps because it was compacted.
     may_have_gaps: bool,
     /// The offset of the saved transaction state from which the rebuild continues; `None` if it starts at the first
     /// segment.
@@ -260,8 +262,8 @@ impl Replay {
     }
 }
 
-/// Returns whether a transaction marker commits or aborts, or `None` for any other batch. The CRC is checked for
-/// markers, and for batches that could be a marker with one flipped bit.
+/// Returns whether a transaction marker commits or aborts, or `None` for any other batch. Checks a marker's CRC. Also
+/// checks the CRC of a batch that closely resembles a marker, so that a flipped bit cannot hide one.
 fn outcome_of(header: &BatchHeader, front: &[u8]) -> Result<Option<Outcome>, String> {
     let may_be_marker = header.is_control() || header.is_transactional() && header.producer().is_none();
     if !may_be_marker {

@@ -29,13 +29,11 @@ struct KeptPart {
 }
 
 impl PartitionLog {
-    /// Removes all records at or above `end`. Batches are never split: if `end` lies within a batch, the whole batch is
-    /// removed. If no record remains, the result is the same as for [`PartitionLog::begin_at`]. If `end` is at or
-    /// beyond the log end offset, no record is removed, but a trailing leader epoch without records is.
+    /// Removes all records at or above `end`. If `end` lies within a batch, the whole batch is removed. A last leader
+    /// epoch that has no records is dropped, even if there are no records to remove.
     ///
-    /// When this returns, the truncation is durable and [`PartitionLog::log_end`] is the new end. A concurrent read
-    /// sees either the removed records or the truncated log. A running compaction is cancelled. Blocks until the files
-    /// are removed.
+    /// Blocks until the truncation is durable and the files are removed. A concurrent read sees the log either before
+    /// or after the truncation. A running compaction is cancelled.
     ///
     /// # Errors
     /// [`Error::Io`] if the truncation could not start; the log is unchanged. [`Error::Poisoned`] if it could not be

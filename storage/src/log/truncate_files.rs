@@ -158,11 +158,10 @@ pub(crate) fn forget(io: &dyn Io, directory: &Path) -> Result<(), Error> {
     io.sync_dir(directory).map_err(Error::io("sync directory", directory))
 }
 
-/// Finishes a truncation that a crash interrupted. [`crate::PartitionLog`] later removes the producer state files
-/// beyond the log end offset.
+/// Finishes a log truncation that a crash interrupted, as described in the log's `truncation-checkpoint` file.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the file or the segment to be truncated is damaged; [`Error::Io`].
+/// [`Error::Corrupt`] if that file or the segment to be truncated is damaged; [`Error::Io`].
 pub(crate) fn finish_interrupted(disk: &Disk, directory: &Path, checkpoints: &LogCheckpoints) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let Some(truncation) = Truncation::read(io, directory)? else { return Ok(()) };

@@ -29,12 +29,15 @@ pub struct IdempotencyEntry {
     pub sequence: i32,
     /// The offset of the first record that was written with this key.
     pub offset: Offset,
-    /// When the records arrived, in ms since 1970-01-01 UTC. 44 bits are enough until 2527.
+    /// When the records with this idempotency key arrived, in ms since 1970-01-01 UTC. It is stored in 44 bits, which
+    /// last until the year 2527.
     pub arrival: i64,
 }
 
-/// A bit-packed entry, as stored in memory and in files. Word 0 is the id. Word 1 holds the offset (53 bits) and the
-/// upper 11 bits of the arrival time. Word 2 holds the lower 33 bits of the arrival time, and the sequence.
+/// An `IdempotencyEntry` packed into three words, as stored in memory and in files:
+/// - Word 0: the id.
+/// - Word 1: the offset (53 bits), and the upper 11 bits of the arrival time.
+/// - Word 2: the lower 33 bits of the arrival time, and the sequence.
 pub(super) type Packed = [u64; 3];
 
 const ARRIVAL_LOW_BITS: u32 = 33;
@@ -81,7 +84,8 @@ pub struct IdempotencyKeys {
     now: i64,
 }
 
-/// Returns the hash table's hash for a key's id. The id is already a hash, so its bits are only rotated.
+/// Converts an idempotency key's id to a hash for the lookup table. Rotating its bits is enough, because the id is
+/// already a hash of the key.
 fn hash(id: u64) -> u64 {
     // The hash table relies on the top bits, but the top two bits are the same in all ids.
     id.rotate_left(2)
@@ -189,7 +193,7 @@ impl IdempotencyKeys {
         self.ring.push_back(packed);
     }
 
-    /// Adds entries whose arrival times may be earlier than those of existing entries.
+    /// Merges `keys` into the remembered idempotency keys. They may be older than the keys that are already there.
     pub(super) fn insert_all(&mut self, mut keys: Vec<IdempotencyEntry>) {
         if keys.is_empty() {
             return;

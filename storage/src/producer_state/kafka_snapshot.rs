@@ -17,14 +17,14 @@ use tidegate_types::producer_id::{ProducerId, sequence_after};
 use super::ProducerState;
 use super::sequences::{Batch, ProducerEntry};
 
-/// The suffix of the file's name.
+/// The file extension of a producer snapshot in Kafka's format.
 pub(crate) const SUFFIX: &str = "snapshot";
 
 const HEADER_BYTES: usize = 10;
 const ENTRY_BYTES: usize = 46;
 const CRC_START: usize = 6;
 
-/// The largest possible size of the file, in bytes.
+/// An upper bound on the size of the `.snapshot` file for these producers, in bytes.
 pub(crate) fn length(producers: &ProducerState) -> usize {
     HEADER_BYTES + producers.sequences.len() * ENTRY_BYTES
 }

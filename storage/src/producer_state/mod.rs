@@ -32,8 +32,8 @@ pub use sequences::DuplicateCheck;
 pub(crate) use sequences::ProducerEntry;
 use sequences::{PlannedProducers, ProducerTable};
 
-/// A partition's idempotency keys, shared with readers on other threads. Only the log's writer changes them, so it can
-/// save even a million keys to a file without blocking the readers.
+/// A partition's idempotency keys, behind a read-write lock so that other threads can look them up. Only the log's
+/// writer changes them.
 #[derive(Debug, Clone)]
 pub struct SharedIdempotencyKeys(Arc<RwLock<IdempotencyKeys>>);
 
@@ -78,10 +78,11 @@ pub struct ProducerDescription {
     pub open_from: Option<Offset>,
 }
 
-/// Whether the batch headers being applied cover each producer's complete history in this partition.
+/// When producer state is rebuilt from batch headers: whether all of a producer's earlier batches have been seen, or
+/// some may have been removed from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HistoryCoverage {
-    /// Together with the existing state, the headers cover every batch that the producer wrote to this partition.
+    /// The producer state has seen every earlier batch that the producer wrote to this partition.
     Whole,
     /// A producer may have written earlier batches that have since been removed from the log, so its first sequence
     /// number is unknown.
@@ -158,7 +159,8 @@ impl ProducerState {
         self.keys.write().keep(most.saturating_sub(producers) / IdempotencyKeys::KEY_BYTES);
     }
 
-    /// Updates the state after a batch was written. For a transaction marker, `tail` must end with the marker's record.
+    /// Updates the producer state after a batch was written. `tail` holds the batch's last bytes, from which a
+    /// transaction marker's coordinator epoch is read.
     pub(crate) fn note_batch(&mut self, header: &BatchHeader, tail: &[u8], past: HistoryCoverage) {
         match header.coordinator_epoch(tail).filter(|_| header.producer_id >= 0 && header.producer_epoch >= 0) {
             Some(coordinator_epoch) => self.sequences.note_marker(header, coordinator_epoch),
@@ -334,7 +336,8 @@ impl PlannedState<'_> {
         self.records_end = self.records_end.max(end);
     }
 
-    /// Like [`PlannedState::write`], for a batch of a transaction.
+    /// Registers a transactional batch that is about to be written, so that the checks of later batches take it into
+    /// account.
     pub fn write_transactional(
         &mut self,
         producer: ProducerSequence,

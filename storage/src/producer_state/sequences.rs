@@ -138,9 +138,10 @@ impl ProducerEntry {
         self.last().map(|last| (last.last_sequence, last.last_offset()))
     }
 
-    /// Whether this entry's last batch has a higher offset than `other`'s. An entry has no batches if a transaction
-    /// marker started its producer epoch. If only `other` has none, this entry is newer unless its epoch is lower; if
-    /// this entry has none, it is never newer.
+    /// Whether this entry is a more recent state of the producer than `other`:
+    /// - If both have batches, the one whose last batch has the higher offset is newer.
+    /// - If only this entry has batches, it is newer unless its producer epoch is lower.
+    /// - If this entry has no batches, it is not newer.
     pub(super) fn is_newer_than(&self, other: &Self) -> bool {
         match (self.last(), other.last()) {
             (Some(own), Some(others)) => own.last_offset() > others.last_offset(),
@@ -303,8 +304,9 @@ impl ProducerTable {
         self.known.insert(id, known);
     }
 
-    /// If more than `most` producers have no open transaction, evicts the longest idle of them until seven eighths of
-    /// `most` remain. The margin avoids another eviction for each new producer.
+    /// Limits the table to `most` producers, not counting those with an open transaction. When the limit is exceeded,
+    /// the longest idle producers are evicted. Eviction goes down to seven eighths of the limit, so that it does not
+    /// run again for each new producer.
     pub(super) fn keep(&mut self, most: usize) {
         if self.known.len().saturating_sub(self.pinned.len()) <= most {
             return;

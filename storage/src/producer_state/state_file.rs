@@ -21,7 +21,7 @@ use super::idempotency_keys::{IdempotencyConfig, IdempotencyEntry, Packed};
 use super::sequences::{BATCHES, Batch, ProducerEntry};
 use crate::transactions::Transactions;
 
-/// The suffix of the file's name.
+/// The extension of the file that stores a partition's producer state.
 pub(crate) const SUFFIX: &str = "idempotency";
 
 const HEADER_BYTES: usize = 22;
@@ -30,7 +30,7 @@ const PRODUCER_BYTES: usize = 23;
 const BATCH_BYTES: usize = 24;
 const KEY_BYTES: usize = size_of::<Packed>();
 
-/// An approximate upper bound on the file's size, in bytes.
+/// An approximate upper bound on the size of the file that stores this producer state, in bytes.
 pub(crate) fn length(producers: &ProducerState) -> usize {
     let (known, keys) = producers.counts();
     let transactions = producers.transactions.read().encoded_bytes();

@@ -11,13 +11,14 @@ use super::window::{ReadMode, ReadResult};
 use crate::Error;
 use crate::transactions::{AbortedBatches, AbortedList, AbortedTransaction, OpenTransaction, StableEnds, end_of};
 
-/// The maximum number of file ranges in one result. It is limited because they stay in memory until the client has read
-/// them.
+/// The maximum number of segment byte ranges that one read-committed fetch of a partition returns. It is limited
+/// because the list of ranges stays in memory until the client has read them.
 const RANGES_MAX: usize = 1024;
-/// The maximum number of offsets whose batch headers [`LogReader::tail`] keeps in memory at a time.
+/// The number of offsets whose batch headers are held in memory at a time, while [`LogReader::tail`] searches backwards
+/// for a log's last N records.
 const TAIL_OFFSETS_MAX: u64 = 1 << 14;
-/// The approximate maximum number of headers that [`LogReader::tail`] reads. The work is limited because any client can
-/// trigger it and it cannot be cancelled.
+/// The approximate maximum number of batch headers read to find a log's last N records ([`LogReader::tail`]). The
+/// search is limited because any client can trigger it and it cannot be cancelled.
 const TAIL_BATCHES_MAX: usize = 1 << 15;
 
 /// The isolation level: which transactional records a reader receives.
@@ -31,9 +32,11 @@ pub enum Isolation {
 }
 
 impl LogReader {
-    /// Returns the last stable offset at `high_watermark`, and the end of the visible records below it. Both lie
-    /// between the log start offset and `high_watermark`. A transaction whose marker is below the checkpointed high
-    /// watermark may count as finished even if `high_watermark` has not reached that marker.
+    /// Returns how far read-committed readers can read at `high_watermark`: the last stable offset, and the offset
+    /// after the last record that they can see. Both lie between the log start offset and `high_watermark`.
+    ///
+    /// If `high_watermark` is behind the checkpointed one, transactions that ended between the two may count as
+    /// finished.
     pub fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let ends = self.shared.transactions.read().stable_ends(high_watermark);
         let start = self.log_start().min(high_watermark);
@@ -77,8 +80,8 @@ impl LogReader {
         })
     }
 
-    /// Like [`LogReader::locate`], but for the batches that [`LogReader::read_committed`] would return. If the range
-    /// may contain aborted batches, every header in it is read.
+    /// Finds where the batches for a read-committed fetch are in the segment files. Leaves out aborted batches, and
+    /// stops at the first open transaction. If the range may contain aborted batches, every batch header in it is read.
     ///
     /// # Errors
     /// Same as [`LogReader::locate`].
@@ -124,10 +127,11 @@ impl LogReader {
         self.shared.transactions.read().is_used()
     }
 
-    /// Returns the offset from which to read in order to get the last `count` records below `end`, or the log start
-    /// offset if there are fewer. Markers and aborted records are not counted. Blocks on disk reads, because compaction
-    /// and restores can leave offsets without records in any log. Only the last 32,768 batches are examined; each
-    /// earlier offset is assumed to hold a record.
+    /// Returns the offset from which to read in order to get the last `count` records below `end`. Returns the log
+    /// start offset if there are fewer. Transaction markers and aborted records are not counted.
+    ///
+    /// Reads batch headers from disk, because not every offset holds a record. After 32,768 batches it stops reading,
+    /// and assumes one record for each earlier offset.
     ///
     /// # Errors
     /// Same as [`LogReader::read`].
@@ -183,9 +187,9 @@ impl LogReader {
     }
 }
 
-/// Returns the offsets of a batch's records. They are computed from the header, or read from the batch if compaction
-/// has removed some records. If that read fails, the records are assumed to be consecutive from the base offset, so
-/// that a consumer starts in or before the damaged batch and gets the error.
+/// Returns the offsets of a batch's records. The header is enough for this unless compaction has removed some records,
+/// in which case the batch is read. If that read fails, returns consecutive offsets from the base offset. The consumer
+/// then gets the error when it reaches the batch.
 fn record_offsets(header: &BatchHeader, place: &FileRange) -> Vec<Offset> {
     let read = || {
         let records = StoredBatch::parse(&place.read().ok()?.into()).ok()?.records().ok()?;

@@ -52,15 +52,17 @@ impl LogReader {
         Ok(())
     }
 
-    /// Checks a batch's leader epoch against the epoch list. Only the first offset is checked, because an empty batch
-    /// may fill a gap in which a new epoch starts.
+    /// Checks that a batch's leader epoch is the one that the log's epoch list gives for its first offset. Later
+    /// offsets are not checked, because an empty placeholder batch can span several epochs.
     fn check_epoch(&self, header: &BatchHeader) -> Result<(), String> {
         let epochs = self.shared.epochs.load();
         let last = if header.record_count > 0 { header.last_offset() } else { header.first_offset() };
 
         let mut listed = [header.first_offset(), last].into_iter().filter_map(|offset| epochs.at(offset));
         match listed.find(|epoch| epoch.get() != header.leader_epoch) {
-            Some(epoch) => Err(format!("it has leader epoch {}, but {EPOCHS_FILE} says {epoch}", header.leader_epoch)),
+            Some(epoch) => {
+                Err(format!("the batch has leader epoch {}, but {EPOCHS_FILE} says {epoch}", header.leader_epoch))
+            }
             None => Ok(()),
         }
     }

@@ -38,13 +38,13 @@ pub struct FileRange {
 
 type Guard = Arc<dyn Any + Send + Sync>;
 
-/// The distance between the pages that are probed to tell whether a range is in the page cache. Sampling is enough
-/// because pages are cached and evicted in long runs. Each probe is a system call, and probing every 16 KiB would take
-/// a sixth of the send time.
+/// To estimate whether a file range is in the page cache, one page is probed in every this many bytes. Each probe costs
+/// a system call. Sparse probes are enough because pages are cached and evicted in long runs.
 const SAMPLE_BYTES: usize = 128 << 10;
 /// Bytes after a range that the disk is asked to read ahead.
 const AHEAD_BYTES: u64 = 4 << 20;
-/// Size of the buffer that is used to read pages into the cache, or several ranges at once.
+/// The size of a temporary read buffer. It is used to load a file range into the page cache, and to read neighbouring
+/// ranges with one system call.
 const SCRATCH_BYTES: usize = 128 << 10;
 
 impl FileRange {
@@ -59,8 +59,8 @@ impl FileRange {
         ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].active.is_none()).count()
     }
 
-    /// Counts the files that only file ranges still keep open: they were active segments when the ranges were created,
-    /// but their logs have closed them since.
+    /// Counts the former active segment files that stay open only because one of `ranges` refers to them. Their logs
+    /// have closed them since the ranges were created.
     pub fn released_files<'r>(ranges: impl Iterator<Item = &'r Self>) -> usize {
         let mut released = Vec::from_iter(ranges.filter_map(|range| range.active.as_ref()));
         released.retain(|segment| segment.strong_count() == 0);
@@ -75,8 +75,9 @@ impl FileRange {
         Self { guard: Some(guard), ..self.clone() }
     }
 
-    /// If the range is in an active segment, attaches a guard, such as a permit for an open file, that lives as long as
-    /// the range. All ranges of the segment share one guard, so `create` is called only if there is none yet.
+    /// Attaches a guard, such as an open-file permit, that is held until the range is dropped. Does nothing unless the
+    /// range is in an active segment. All ranges of that segment share one guard, which `create` makes if there is none
+    /// yet.
     ///
     /// # Errors
     /// The error returned by `create`.
@@ -243,10 +244,11 @@ pub enum Located {
     Trimmed,
 }
 
-/// The maximum number of segments in one result, because each keeps a file open until the client has read it.
+/// The maximum number of segments that one `LogReader::locate` result may span. Each segment keeps a file open until
+/// the client has read its batches.
 const RANGES_MAX: usize = 64;
-/// The maximum number of header reads for a caller that must not block. Usually one or two are needed at each end of
-/// the range.
+/// The maximum number of page cache reads that a non-blocking fetch may spend on one segment's batch headers. Finding
+/// the first or last requested batch usually takes one or two.
 const CACHED_WINDOWS_MAX: usize = 160;
 
 /// The requested part of one segment: complete batches from byte `begin` to byte `end`.

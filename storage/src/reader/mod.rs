@@ -201,8 +201,7 @@ fn first_in(
     Ok(None)
 }
 
-/// The largest timestamp of a segment's records in `[log_start, upper)`. The segment's maximum may belong to a
-/// record outside this range.
+/// Returns the largest timestamp among a segment's records with offsets in `[log_start, upper)`.
 fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Option<i64>, Error> {
     let mut next = segment.base.max(log_start);
     let mut best = None;

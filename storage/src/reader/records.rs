@@ -13,15 +13,17 @@ use crate::Error;
 use crate::segment::list::holding;
 use crate::transactions::{AbortedBatches, AbortedList, end_of};
 
-/// The maximum number of file ranges in one result. It is small because a response can cover thousands of partitions.
+/// The maximum number of segment byte ranges that `locate_records` returns for one partition. It is small because a
+/// fetch response can cover thousands of partitions.
 const RANGES_MAX: usize = 128;
-/// The maximum number of offsets whose headers one call scans after its first batch. The work is limited because it
-/// cannot be cancelled.
+/// How many offsets past its first batch `locate_records` searches for non-empty batches. The search is limited because
+/// it cannot be cancelled.
 const OFFSETS_MAX: u64 = 1 << 16;
 
 impl LogReader {
-    /// Like [`LogReader::locate`], but returns only batches that have a record or marker in `offsets`, all from one
-    /// segment. The next offset may advance even if no ranges are returned; the caller then continues from there.
+    /// Finds the file ranges of the batches that have a record or transaction marker in `offsets`, skipping empty
+    /// batches. All ranges are from one segment. If there are none, the returned next offset may still advance, and the
+    /// caller continues from there.
     ///
     /// # Errors
     /// Same as [`LogReader::locate`].
@@ -89,7 +91,7 @@ impl LogReader {
         Some(segment.offsets().end).filter(|end| start < *end)
     }
 
-    /// Selects the batches to return by reading every batch header.
+    /// Reads the batch headers one by one, and collects the file ranges of the non-empty batches.
     fn select(
         &self,
         offsets: Range<Offset>,

@@ -10,8 +10,8 @@ use crate::segment::Segment;
 /// How many extra bytes a read fetches, because the index is sparse and the requested batch may begin this far after
 /// the nearest index entry.
 pub(crate) const SCAN_BYTES: u64 = 8 << 10;
-/// The offset index may point to a batch before the requested one. A read larger than this skips that batch by first
-/// reading only its header, because the extra system call is cheaper than copying the unwanted bytes.
+/// The size above which a read first looks at a single batch header. The sparse offset index may point to a batch
+/// before the requested one, and the header lets the read skip that batch instead of copying it.
 const LARGE_READ_BYTES: u64 = 32 << 10;
 
 /// Whether a read may wait for the disk.

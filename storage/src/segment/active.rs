@@ -37,13 +37,11 @@ pub(crate) struct ActiveSegment {
     cut_unsynced: bool,
 }
 
-/// How many zero bytes are preallocated after the batches, so that subsequent writes do not have to extend the file.
-///
-/// A sync after a write into existing blocks writes only the data. If the file was extended, it also writes the file's
-/// length and blocks, which takes nearly twice as long on ext4. Therefore a small write also writes zeros for the next
-/// writes.
+/// How many zero bytes a small append writes after its batches, to preallocate space for the next appends. On ext4, a
+/// sync takes nearly twice as long if the write before it had to extend the file.
 pub(crate) const PREPARE_BYTES: u64 = 256 << 10;
-/// Writes larger than this do not preallocate, because the zeros would double the amount written.
+/// The largest append that also preallocates space by writing zeros after its batches. For larger appends, the zeros
+/// would double the amount written.
 const PREPARED_WRITE_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the file's length, including preallocated zeros, after a write of `[begin, end)`. `prepared` is where the
@@ -119,9 +117,10 @@ impl ActiveSegment {
         }
     }
 
-    /// Reopens a segment during recovery without scanning its leading batches, which `known` (an entry of
-    /// `segment-checkpoint`) and the given indexes describe. `first` is the first batch's header, needed only to
-    /// estimate unknown append times. The caller then calls `note` for each later batch.
+    /// Reopens a segment during recovery without scanning the part that was already synced. `known` and the given
+    /// indexes describe that part. The caller must then register each later batch with `note`.
+    ///
+    /// `first` is the header of the segment's first batch. It is used only to estimate unknown append times.
     pub(crate) fn resumed(
         known: &ManifestEntry,
         path: PathBuf,

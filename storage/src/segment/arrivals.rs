@@ -49,7 +49,8 @@ impl Arrivals {
         }
     }
 
-    /// Returns the arrival times adjusted for a wall clock jump of `jump` ms to `now`.
+    /// Returns the append times adjusted after the wall clock has jumped by `jump` ms. `now` is the time after the
+    /// jump.
     fn after_jump(self, jump: i64, now: i64) -> Self {
         let moved = |at: i64| if jump > 0 || at > now { at.saturating_add(jump).min(now) } else { at };
         if self.is_known() { Self { first: moved(self.first), last: moved(self.last) } } else { self }
@@ -98,9 +99,9 @@ pub(crate) struct ArrivalHints {
 }
 
 impl ArrivalHints {
-    /// Estimates when the segment's first and last appends happened, from the file's modification time. Tools that
-    /// extract archives can set that time too early, so known earlier append times and the records' timestamps serve as
-    /// lower bounds for the last append.
+    /// Estimates the times of the segment's first and last append from the file's modification time. That time can be
+    /// too early in a file extracted from an archive. Known append times and the records' timestamps are therefore used
+    /// as lower bounds for the last append.
     pub(crate) fn arrivals(self, now: i64) -> Arrivals {
         let made = |timestamp: &i64| *timestamp <= now;
         let floor = Some(self.max_timestamp).filter(made).unwrap_or(i64::MIN).max(self.before).max(self.known.last);
@@ -133,8 +134,8 @@ impl LogClock {
         if jump.saturating_abs() > JUMP_MS { jump } else { 0 }
     }
 
-    /// The current time for computing record ages: the wall clock, minus any jump that has not yet been applied to the
-    /// arrival times.
+    /// Returns the time against which retention measures the age of segments. This is normally the wall clock. After a
+    /// clock jump, the jump is subtracted until the segments' append times have been shifted to match.
     pub(crate) fn time(&self, now: Moment) -> Timestamp {
         Timestamp::from_millis(now.wall.millis().saturating_sub(self.jump(now)))
     }

@@ -5,9 +5,10 @@ use tidegate_types::{BatchError, BatchHeader, Offset, StoredBatch, limits};
 
 use crate::io::{File, read_exact_at};
 
-/// Reads the file from byte `from` on, checks the CRC of each batch, and passes the batch and its position to `visit`.
-/// Returns `None` if the file ends with a whole batch, or with a batch and zeros. Otherwise returns the error after the
-/// last valid batch, which may come from `visit`.
+/// Reads a segment file from byte `from` on, checks each batch's CRC, and passes the batch and its position to `visit`.
+///
+/// Stops at the first batch that is invalid or that `visit` rejects, and returns it as damage. Returns `None` if there
+/// is no damage. Zeros after the last batch are not damage.
 ///
 /// # Errors
 /// Only if the file cannot be read.

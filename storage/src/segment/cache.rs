@@ -13,7 +13,8 @@ use crate::io::File;
 
 /// The maximum number of sealed segments that are kept open.
 const SEGMENTS_MAX: usize = 256;
-/// The maximum total size of the cached indexes. A single segment may exceed it.
+/// The maximum total size of the segment indexes in the cache, in bytes. A segment whose indexes alone exceed the limit
+/// is still cached.
 const INDEX_BYTES_MAX: usize = 64 << 20;
 
 /// What is needed to read a segment: its open file and its indexes.

@@ -24,9 +24,8 @@ pub(crate) struct Disk {
     pub(crate) journal: Arc<Journal>,
 }
 
-/// Keeps records from using the last free space on a disk. Record deletion, retention, topic deletion and metadata
-/// changes must write a little data before they can free any, so space could never be freed if records filled the disk
-/// completely.
+/// Rejects new records before they fill the disk completely. Some space must stay free, because retention and the
+/// deletion of records or topics have to write a little data before they can free any.
 #[derive(Debug)]
 pub(crate) struct FreeSpaceGuard {
     io: Arc<dyn Io>,
@@ -43,8 +42,8 @@ pub(crate) struct FreeSpaceGuard {
     is_refused_by_system: AtomicBool,
 }
 
-/// Caps the disk space that is reserved for deletions and metadata changes at the disk's size divided by this number.
-/// Records cannot use the reserved space.
+/// At most 1/`KEPT_PART` of the disk is reserved for deletions and metadata changes. Records cannot use the reserved
+/// space.
 const KEPT_PART: u64 = 16;
 /// The free space is measured again after at most this many bytes, because other programs may also write to the disk.
 const MEASURE_BYTES: u64 = 1 << 20;

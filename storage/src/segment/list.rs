@@ -80,9 +80,9 @@ impl SegmentList {
         }
     }
 
-    /// Takes a snapshot of which transactions are aborted. Readers must call this before they load the segment list.
-    /// The writer forgets an aborted transaction after removing its batches, so in the opposite order a reader could
-    /// find aborted batches that the snapshot no longer lists.
+    /// Takes a snapshot of which transactions are aborted. A reader must take it before loading the segment list. In
+    /// the opposite order, compaction could drop an aborted transaction in between, and the reader would mistake its
+    /// batches in the old segments for committed ones.
     pub(crate) fn outcomes(&self) -> Outcomes {
         let transactions = self.transactions.read();
         let aborted = transactions.aborted.clone();

@@ -39,7 +39,8 @@ pub(crate) struct IndexChecksums {
 }
 
 impl IndexChecksums {
-    /// Marks an entry that has no index files. 0 cannot be used for this, because it is the checksum of an empty file.
+    /// The placeholder checksums for a segment whose index files were not written. 0 cannot serve as the placeholder,
+    /// because it is the checksum of an empty file.
     pub(crate) const NONE: Self = Self { index: u32::MAX, times: u32::MAX };
 }
 
@@ -70,8 +71,8 @@ pub(crate) fn write(io: &dyn Io, directory: &Path, entries: &[ManifestEntry]) ->
     write_atomically(io, &path, to_text(entries).as_bytes()).map_err(Error::io("write", &path))
 }
 
-/// Reads the entries in order. Returns an empty list if the file is missing or damaged; recovery then scans the whole
-/// log.
+/// Reads `segment-checkpoint`, the list of a log's synced segments. Returns an empty list if the file is missing or
+/// damaged; recovery then scans the whole log.
 ///
 /// # Errors
 /// [`Error::Io`] for any other error, which may be temporary.

@@ -121,7 +121,7 @@ impl Segment {
         }
     }
 
-    /// Closes the file, as the cache does when it is full.
+    /// Closes a sealed segment's file by evicting it from the cache of open segments.
     #[cfg(test)]
     pub(crate) fn close(&self) {
         if let Body::Sealed(sealed) = &self.body {

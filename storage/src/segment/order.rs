@@ -5,11 +5,11 @@ use tidegate_types::Offset;
 
 use super::manifest::ManifestEntry;
 
-/// Checks that no segment before `first` is missing. `first` is the base offset of the first segment, if there is one.
-/// The log begins at `start`, and all records below `synced` were synced.
+/// Checks that no segment is missing from the beginning of the log. `first` is the base offset of the first segment
+/// found, if any. `start` is the log start offset, and all records below `synced` were synced.
 ///
 /// # Errors
-/// A description of the violation, as for all functions in this module.
+/// A message that describes what is missing.
 pub(crate) fn check_first_segment(
     first: Option<Offset>,
     manifest: &[ManifestEntry],
@@ -21,9 +21,11 @@ pub(crate) fn check_first_segment(
         return if synced > Offset::ZERO { Err(reason()) } else { Ok(()) };
     };
     match manifest.iter().find(|known| known.base < first && known.end > start) {
-        Some(lost) => {
-            Err(format!("the segment that begins at offset {} is missing, but its records were not trimmed", lost.base))
-        }
+        Some(lost) => Err(format!(
+            "the segment that begins at offset {} is missing, although it has offsets at or above the log start \
+                 offset",
+            lost.base
+        )),
         None => Ok(()),
     }
 }

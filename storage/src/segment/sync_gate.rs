@@ -31,14 +31,16 @@ struct State {
     requested: Option<SegmentEnd>,
     /// The latest requested point up to which the segment has been synced.
     synced: Option<SegmentEnd>,
-    /// Whether some thread is responsible for calling [`SyncGate::sync_requested`] until no request is pending.
+    /// Whether a thread has already taken on the job of running the requested syncs. That thread continues until no
+    /// request is pending.
     has_runner: bool,
     failure: Option<String>,
 }
 
 impl SyncGate {
-    /// Requests a sync up to `end`, which must already be written. If this returns true, the caller must call
-    /// [`SyncGate::sync_requested`] until that returns false. Otherwise another thread is already doing so.
+    /// Requests a sync of the segment up to `end`, which must already be written. Returns false if another thread is
+    /// running the syncs and will handle the request. Returns true if the caller must run them, by calling
+    /// [`SyncGate::sync_requested`] until no request is left.
     pub(crate) fn request(&self, end: SegmentEnd) -> bool {
         let mut state = self.state.lock();
         state.requested = Some(end);

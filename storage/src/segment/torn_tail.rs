@@ -25,8 +25,9 @@ pub(crate) struct RecoveryBounds {
     pub(crate) unsynced_bytes_max: Option<u64>,
 }
 
-/// Explains why the damage cannot be an incomplete write, or returns `None` if it can. The last valid batch ends at
-/// byte `position`, and the next offset is `next_offset`.
+/// Decides whether recovery may truncate the damaged end of a segment as an incomplete write. Returns `None` if it may,
+/// and otherwise the reason why not. The last valid batch ends at byte `position`, and the next offset is
+/// `next_offset`.
 ///
 /// # Errors
 /// Only if the file cannot be read.
@@ -55,10 +56,10 @@ pub(crate) fn why_refused(
     Ok(None)
 }
 
-/// Whether damage that is followed by valid batches is corruption of synced data rather than an incomplete write.
+/// Whether the damage in a segment is corruption of data that was once on disk, as opposed to an incomplete write.
 ///
-/// Nothing after an incomplete batch can have been synced, and after a power cut, blocks that did not reach the disk
-/// read as zeros. If no block of zeros precedes the next valid batch, all bytes were therefore once on disk.
+/// Returns true if a valid batch follows the damage and no block of zeros lies in between. An incomplete write would
+/// have left such a block, because blocks that never reached the disk read as zeros.
 fn is_rot(file: &dyn File, position: u64, damage: &Damage, next_offset: Offset) -> std::io::Result<bool> {
     /// The smallest unit that a disk writes as a whole. Units begin at multiples of this size in the file.
     const BLOCK: usize = 512;

@@ -45,8 +45,11 @@ impl NewLog {
 }
 
 impl Store {
-    /// Creates logs for one topic using three syncs of the whole file system, which also flush all other files. Skips
-    /// any log that the data directory already knows of; open those with [`Store::open_log`].
+    /// Creates many logs of one topic at once. Instead of syncing each new file, it syncs the whole file system, which
+    /// also flushes unrelated files.
+    ///
+    /// Skips a log that already has a directory, a checkpoint entry or batches in the journal (write-ahead log). Open
+    /// such a log with [`Store::open_log`].
     ///
     /// # Errors
     /// [`Error::Io`], including when the file system cannot reliably be synced as a whole.

@@ -37,7 +37,7 @@ pub enum WriteMode {
     /// The write runs directly on the thread that syncs the journal (write-ahead log). Other logs wait meanwhile, so
     /// this is only for cheap writes: see [`PartitionLog::is_quick_append`].
     Quick,
-    /// A thread of the pool runs the write.
+    /// A thread of the disk pool runs the write. The log returns to its owner only after the sync.
     Plain,
     /// A pool thread runs the write, and may return the log to its owner before the segment is synced, so that the next
     /// write overlaps the sync. The callback runs after each background sync, and [`PartitionLog::take_detached_syncs`]
@@ -56,8 +56,8 @@ pub trait SyncObserver: Send + Sync {
     /// Called with the duration of each sync.
     fn synced(&self, _time: Duration) {}
 
-    /// The minimum time between the start of one journal (write-ahead log) sync and the start of the next round of
-    /// writes.
+    /// The minimum time from the start of one journal (write-ahead log) sync until the journal's thread takes the next
+    /// queued appends.
     fn journal_interval(&self) -> Duration {
         Duration::ZERO
     }

@@ -185,8 +185,8 @@ impl Store {
 
     /// Opens the log of a partition, and creates it if it does not exist. Blocks until the log is recovered.
     ///
-    /// Producer entries without a stored arrival time get `now`. If the directory belongs to an earlier topic with the
-    /// same name, it is renamed and kept.
+    /// If the directory belongs to an earlier topic with the same name, it is renamed and kept. `now` is used as the
+    /// last write time of producers for which none was saved.
     ///
     /// # Errors
     /// [`Error::Corrupt`] with path and position if the log is damaged; [`Error::Io`].
@@ -272,9 +272,9 @@ impl Store {
         self.high_watermarks.raise(logs, Offset::ZERO)
     }
 
-    /// Makes recovery report data loss for a log whose segment files are gone. Recovery reports a loss only if the log
-    /// ends below its saved high watermark, so a saved 0 is raised to 1. The 0 does not prove that the log was empty,
-    /// because records may have arrived after it was saved.
+    /// Makes recovery report data loss for a log whose segment files are all gone. Recovery reports a loss when a log
+    /// ends below its saved high watermark. A saved high watermark of 0 would hide the loss of records written since,
+    /// so this raises it to 1.
     fn note_lost_segments(&self, tp: &TopicPartition, topic: TopicId, directory: &Path) -> Result<(), Error> {
         let is_foreign = || self.topic_of(tp).is_some_and(|found| found != topic);
         if self.high_watermarks.find(tp) != Some(Offset::ZERO) || (self.holds_segments(directory)? && !is_foreign()) {

@@ -10,7 +10,8 @@ use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 use crate::journal::Journal;
 
-/// Opens and replays the journal (write-ahead log), before the clean shutdown marker is removed.
+/// Opens the journal (write-ahead log) at startup, and replays it into the logs. Must run before the clean shutdown
+/// marker is removed.
 pub(super) fn recover(
     io: &Arc<dyn Io>,
     root: &Path,

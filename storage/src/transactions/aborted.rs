@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use tidegate_types::{BatchHeader, Offset};
 
-/// The suffix of the index's name.
+/// The file extension of a segment's aborted transaction index.
 pub(crate) const INDEX_SUFFIX: &str = "txnindex";
 /// The maximum number of aborted transactions in a `Block`, the unit that a search by offset can skip.
 const BLOCK_ENTRIES: usize = 1024;
@@ -61,9 +61,8 @@ impl AbortedTransaction {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AbortedList(Arc<Vec<Block>>);
 
-/// Up to 1,024 consecutive aborted transactions with their combined offset range, so that a search for other offsets
-/// can skip them all. A search by each entry's last stable offset would skip less, because that offset does not advance
-/// while one long transaction is open.
+/// Up to 1,024 consecutive aborted transactions, with the offset range that they span together. A search for offsets
+/// outside that range skips the whole block.
 #[derive(Debug, Clone)]
 struct Block {
     lowest_first: Offset,

@@ -24,9 +24,11 @@ mod encoding;
 pub use aborted::AbortedTransaction;
 pub(crate) use aborted::{AbortedBatches, AbortedList, INDEX_SUFFIX};
 
-/// The maximum number of queued changes to the last stable offset. A commit or abort marker normally affects readers
-/// only once the high watermark has passed it. If the queue is full, the oldest marker takes effect early, which is
-/// safe because the coordinator saves a transaction's outcome before any marker is written.
+/// The maximum number of updates to the last stable offset that can wait for the high watermark to pass their
+/// transaction markers.
+///
+/// Beyond this limit, the oldest update takes effect early. That is safe, because a transaction's outcome is final
+/// before any marker is written.
 const CHANGES_MAX: usize = 1 << 18;
 
 /// A transaction that has batches in a log, but no commit or abort marker yet.
@@ -48,8 +50,8 @@ pub struct StableEnds {
     /// The last stable offset: the first offset of the oldest transaction whose commit or abort marker is not yet below
     /// the high watermark, or the high watermark if there is no such transaction.
     pub last_stable: Offset,
-    /// The offset after the last non-transactional or committed record below `last_stable`. Deleted offsets may count
-    /// as records.
+    /// The offset after the last record that read-committed readers can see: the last non-transactional or committed
+    /// record below `last_stable`. It may be too high where records have been deleted.
     pub records_end: Offset,
 }
 
@@ -68,13 +70,11 @@ struct Change {
 #[derive(Debug, Clone)]
 struct Open {
     transaction: OpenTransaction,
-    /// The offset after the last non-transactional or committed record that precedes this transaction. Read-committed
-    /// readers see records up to here while this is the oldest open transaction. Until then the value may be too low;
-    /// it is updated as older transactions end.
+    /// The offset after the last non-transactional or committed record before this transaction's first record. The
+    /// value can still rise while older transactions are open, because they may commit.
     records_before: Offset,
-    /// This transaction's end offsets at the points where other transactions started. For example, if it writes offsets
-    /// 0 to 4, transaction B starts at 5, and it then writes offset 6, the list holds 5. If it commits while B is still
-    /// open, read-committed readers see its records below offset 5.
+    /// How far this transaction had written each time another transaction started, as end offsets. If this one commits
+    /// while the other is still open, read-committed readers see its records only up to that offset.
     earlier_ends: Vec<Offset>,
 }
 
@@ -117,8 +117,8 @@ impl Transactions {
         Self { end, records_end: end, ..Self::default() }
     }
 
-    /// Creates the state of a log that has no transactions and ends with the offset range `empty`, which holds no
-    /// records.
+    /// Creates the transaction state of a log that has no transactions. The log's records end at `empty.start`, and the
+    /// log itself ends at `empty.end`.
     pub(crate) fn ending_with(empty: Range<Offset>) -> Self {
         Self { end: empty.end, records_end: empty.start, ..Self::default() }
     }
@@ -155,9 +155,11 @@ impl Transactions {
         (!self.open.is_empty()).then_some(self.busy_from)
     }
 
-    /// Returns the last stable offset at `high_watermark`, and the end of the visible records below it. If
-    /// [`Transactions::acknowledge`] was given a later high watermark, transactions whose markers lie below that one
-    /// count as finished too.
+    /// Returns how far read-committed readers can read at `high_watermark`: the last stable offset, and the offset
+    /// after the last record that they can see.
+    ///
+    /// If [`Transactions::acknowledge`] has already reported a higher high watermark, transactions that ended between
+    /// the two count as finished.
     pub(crate) fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let later = self.changes.partition_point(|change| change.from <= high_watermark);
         let limits = self.changes.get(later.saturating_sub(1)).map_or(self.idle_limits(), |change| change.limits);
@@ -167,9 +169,9 @@ impl Transactions {
         }
     }
 
-    /// Returns the limits for read-committed readers while no transaction is open. The last stable offset is then
-    /// unrestricted. The end of the visible records is restricted only if the log ends with offsets that hold no
-    /// visible record, such as transaction markers.
+    /// Returns how far read-committed readers can read while no transaction is open. The last stable offset imposes no
+    /// limit then. If the log ends with offsets that readers never see, such as transaction markers, `records_end`
+    /// points to where those begin.
     fn idle_limits(&self) -> StableEnds {
         let records_end = if self.records_end < self.end { self.records_end } else { Offset::MAX };
         StableEnds { records_end, ..StableEnds::UNLIMITED }
@@ -287,8 +289,8 @@ pub(crate) fn end_of(header: &BatchHeader) -> Offset {
     header.last_offset().checked_add(1).unwrap_or(Offset::MAX)
 }
 
-/// The offsets in which compaction may have removed batches: from `next` to the start of this batch, or to its end if
-/// the batch is empty.
+/// Returns the offsets that compaction may have emptied between the previous batch, which ends at `next`, and this
+/// batch. If this batch has no records, its own offsets are included.
 pub(crate) fn missing_offsets(next: Offset, header: &BatchHeader) -> Range<Offset> {
     next..if header.record_count == 0 { end_of(header) } else { header.first_offset() }
 }

@@ -22,8 +22,8 @@ pub enum ScopeRule {
     Filtered,
     /// The operation is allowed only if the token's scope includes the action and every resource that the request uses.
     WithinScope,
-    /// The operation is allowed, because it affects only the token itself, tokens created from it, its connection, and
-    /// work started with the same scope.
+    /// A token with a restricted scope may use the operation, because it affects only what belongs to that token. This
+    /// means the token itself, tokens created from it, its connection, and anything started with the same scope.
     OwnState,
     /// A token with a scope can never use the operation.
     Refused,

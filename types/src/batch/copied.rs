@@ -20,8 +20,8 @@ const NO_TIMESTAMP: i64 = -1;
 pub const COPIED_OFFSETS_MAX: u64 = i32::MAX as u64;
 
 impl StoredBatch {
-    /// A batch without records that covers the offsets from `first` to `last`; `None` if `last` is before `first`, or
-    /// 2³¹ or more offsets after it.
+    /// Builds an empty batch as a placeholder for the offsets from `first` to `last`. Returns `None` if the range is
+    /// reversed or too long for a 31-bit offset delta.
     pub fn without_records(first: Offset, last: Offset) -> Option<Self> {
         let RecordBatch { header, bytes, .. } = filler(first, last, NO_TIMESTAMP)?;
         Some(Self { header, bytes })
@@ -37,9 +37,9 @@ impl StoredBatch {
 }
 
 impl SequencedBatch {
-    /// A batch without records that covers the offsets from `first` to `last`, with leader epoch `epoch`. It has the
-    /// producer of the batch that it replaces, if there is one. `None` if `last` is before `first`, or 2³¹ or more
-    /// offsets after it.
+    /// Builds an empty batch as a placeholder for the offsets from `first` to `last`, in leader epoch `epoch`. If it
+    /// replaces another batch, it keeps that batch's producer. Returns `None` if the range is reversed or too long for
+    /// a 31-bit offset delta.
     pub fn without_records(
         first: Offset,
         last: Offset,
@@ -114,7 +114,7 @@ impl RecordBatch {
 /// that JSON can represent it exactly.
 fn check_timestamp(record: &Record<'_>) -> Result<(), &'static str> {
     let is_valid = (NO_TIMESTAMP..=Offset::MAX.to_i64()).contains(&record.timestamp.millis());
-    if is_valid { Ok(()) } else { Err("its timestamp is out of range") }
+    if is_valid { Ok(()) } else { Err("the record's timestamp is out of range") }
 }
 
 /// Makes batches copied from another log cover every offset from `expected` on, by filling the gaps before, between and

@@ -42,11 +42,12 @@ pub enum BatchError {
     /// The records cannot be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// Some records are well-formed but not allowed, either in this topic or from a client. Lists each such record's
-    /// index and the reason, in order.
+    /// Some records are well-formed, but break a rule of the topic or a rule about what clients may send. Holds each
+    /// such record's index and the reason, in order.
     #[error("{}", describe(.0))]
     Refused(Vec<(usize, &'static str)>),
-    /// The batch is well-formed but not allowed, either in this topic or from a client. The text gives the reason.
+    /// The batch is well-formed, but breaks a rule of the topic or a rule about what clients may send. Holds the
+    /// reason.
     #[error("{0}")]
     Rule(&'static str),
     /// The batch is larger than the topic's `max.message.bytes`.

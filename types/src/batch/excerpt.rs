@@ -9,8 +9,8 @@ use crate::record::{Record, put_bytes};
 use crate::time::Timestamp;
 use crate::varint;
 
-/// The base offset and timestamp against which records are encoded. Any consecutive run of such records can form a
-/// batch without being encoded again.
+/// The base offset and base timestamp from which records' deltas are computed. Records encoded with the same base can
+/// be divided into batches at any point without being encoded again.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchBase {
     /// The offset to which the records' offset deltas are relative. It must not exceed the first record's offset.

@@ -31,11 +31,11 @@ impl RecordBatch {
         Self { header, bytes: bytes.into(), keeps_offset: false }
     }
 
-    /// Takes a batch that another node of the cluster has checked or built. `keeps_offset` says that it is a copy from
-    /// another log.
+    /// Wraps a batch that another node of the cluster has already validated or built. Set `keeps_offset` for a batch
+    /// that is restored from another log and must keep its original offsets.
     ///
     /// # Errors
-    /// [`BatchError::Crc`] if the bytes have changed since.
+    /// [`BatchError::Crc`] if the batch does not match its CRC.
     pub fn from_peer(batch: &StoredBatch, keeps_offset: bool) -> Result<Self, BatchError> {
         batch.verify()?;
         Ok(Self { header: batch.header, bytes: batch.bytes.clone(), keeps_offset })

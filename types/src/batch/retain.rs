@@ -45,12 +45,13 @@ struct Kept {
 }
 
 impl StoredBatch {
-    /// Removes the records for which `keep` returns false. If a tombstone stays and the batch has no delete horizon
-    /// yet, it gets `horizon`.
+    /// Compacts the batch by removing the records for which `keep` returns false.
     ///
-    /// The delete horizon is the time from which tombstones may be removed. It is stored as the base timestamp, which
-    /// can lengthen the records' timestamp deltas. If the batch or its decompressed records would then exceed 32 MiB,
-    /// the horizon is not set, and the tombstones never expire.
+    /// If a tombstone remains, `horizon` becomes the batch's delete horizon: the time from which its tombstones may be
+    /// removed. An existing horizon is kept.
+    ///
+    /// Storing a horizon can enlarge the batch. If it would exceed 32 MiB, compressed or not, no horizon is stored and
+    /// the tombstones never expire.
     ///
     /// # Errors
     /// [`BatchError::Compression`], [`BatchError::Record`] and [`BatchError::Header`] if the batch is malformed. The
@@ -126,7 +127,7 @@ impl StoredBatch {
             if kept.stays.get(index) != Some(&true) {
                 return Ok(());
             }
-            let out_of_range = || BatchError::Record { index, reason: "its timestamp is out of range" };
+            let out_of_range = || BatchError::Record { index, reason: "the record's timestamp is out of range" };
             let timestamp = header.base_timestamp.checked_add(raw.timestamp_delta).ok_or_else(out_of_range)?;
             let timestamp_delta = timestamp.checked_sub(base_timestamp).ok_or_else(out_of_range)?;
             put_record(&mut records, raw.attributes, timestamp_delta, raw.offset_delta, raw.encoded);

@@ -36,8 +36,8 @@ impl StoredBatch {
     /// Parses the batch at the front of `bytes`, the body of a client's request. Does not check the CRC.
     ///
     /// # Errors
-    /// As [`StoredBatch::parse`]. Messages of Kafka's older formats, which can be shorter than a batch's header, are
-    /// [`BatchError::Magic`].
+    /// [`BatchError::Magic`] for a message in one of Kafka's older formats, even if it is shorter than a batch header.
+    /// Other errors are the same as for [`StoredBatch::parse`].
     pub fn parse_sent(bytes: &Bytes) -> Result<Self, BatchError> {
         Self::parse(bytes).map_err(|error| match (error, bytes.get(MAGIC_AT)) {
             (BatchError::Truncated { .. }, Some(&magic @ 0..2)) => BatchError::Magic(magic),
@@ -206,7 +206,7 @@ impl<'a> RawRecord<'a> {
         let count = usize::try_from(count).map_err(|_| "a negative number of headers")?;
         let headers = Headers::take(&mut body, count)?;
         if !body.is_empty() {
-            return Err("bytes are left after its headers");
+            return Err("unexpected bytes follow the record's headers");
         }
         Ok(Self { attributes: *attributes, timestamp_delta, offset_delta, key, value, headers, encoded })
     }
@@ -214,14 +214,14 @@ impl<'a> RawRecord<'a> {
     /// Resolves the record's offset and timestamp deltas against its batch's `header`.
     pub(super) fn into_record(self, header: &BatchHeader) -> Result<Record<'a>, &'static str> {
         if !(0..=header.last_offset_delta).contains(&self.offset_delta) {
-            return Err("its offset is outside the batch");
+            return Err("the record's offset is outside the batch's offset range");
         }
         let offset =
             Offset::from_i64(header.base_offset + i64::from(self.offset_delta)).ok_or("its offset is out of range")?;
         let timestamp = if header.is_append_time() {
             header.max_timestamp
         } else {
-            header.base_timestamp.checked_add(self.timestamp_delta).ok_or("its timestamp is out of range")?
+            header.base_timestamp.checked_add(self.timestamp_delta).ok_or("the record's timestamp is out of range")?
         };
         Ok(Record {
             offset,

@@ -13,13 +13,14 @@ use crate::transaction::ProducerEpoch;
 const REFUSED_MAX: usize = 1_000;
 
 impl RecordBatch {
-    /// Validates a client's whole batch, decompressing it if it is compressed: CRC, lengths and offset deltas 0…n−1.
-    /// `check` is called for each record and may reject it. Unless `keeps_producer` is set, the producer id is removed
-    /// from the result.
+    /// Validates a client's batch: its CRC, its lengths, and that the offset deltas count up from 0. `check` is called
+    /// for each decompressed record and may reject it. The producer id is removed from the result unless
+    /// `keeps_producer` is set.
     ///
-    /// As in Kafka, a negative producer id means that there is no producer, whatever epoch and sequence follow; the
-    /// base timestamp need not be the first record's; and the result has the largest timestamp of the records,
-    /// whatever the header says.
+    /// As in Kafka:
+    /// - A negative producer id means that there is no producer. The epoch and sequence are then ignored.
+    /// - The base timestamp need not be the first record's timestamp.
+    /// - The header's maximum timestamp is recomputed from the records.
     ///
     /// # Errors
     /// The first error in the format; or [`BatchError::Refused`] with at most 1,000 records that break rules.
@@ -31,10 +32,11 @@ impl RecordBatch {
         Self::validate_in(None, batch, keeps_producer, check)
     }
 
-    /// As [`RecordBatch::validate`]. With `transaction`, the batch must be a transactional one of that producer.
+    /// Validates a client's batch, like [`RecordBatch::validate`]. If `transaction` names a producer, the batch must
+    /// also be transactional and come from that producer.
     ///
     /// # Errors
-    /// As [`RecordBatch::validate`].
+    /// Same as [`RecordBatch::validate`].
     pub fn validate_in(
         transaction: Option<ProducerEpoch>,
         batch: &StoredBatch,
@@ -110,7 +112,7 @@ fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     }
 }
 
-/// Refuses bits in a record's attributes that have no meaning.
+/// Rejects a record whose attributes byte has an undefined bit set.
 pub(super) fn check_attributes(attributes: u8) -> Result<(), &'static str> {
-    if attributes & !Encoding::MASK == 0 { Ok(()) } else { Err("unknown bits in its attributes") }
+    if attributes & !Encoding::MASK == 0 { Ok(()) } else { Err("the record has unknown bits in its attributes") }
 }

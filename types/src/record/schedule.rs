@@ -37,7 +37,7 @@ impl Schedule {
     /// value applies.
     ///
     /// # Errors
-    /// [`InvalidHeader`], also if a later header of that name is valid.
+    /// [`InvalidHeader`] if any occurrence of one of these headers has an invalid value.
     pub fn of(headers: Headers<'_>) -> Result<Self, InvalidHeader> {
         let mut schedule = Self::default();
         for header in headers.iter() {

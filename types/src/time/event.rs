@@ -15,8 +15,9 @@ use jiff::fmt::temporal::Pieces;
 
 use crate::Timestamp;
 
-/// A unit of Unix timestamps, such as seconds, which is inferred from a number's magnitude. Holds the range of numbers
-/// that are read in this unit (end exclusive), and the divisor that converts thousandths of the unit to milliseconds.
+/// A unit in which a Unix timestamp may be given, such as seconds or milliseconds. The unit is inferred from the
+/// number's size, so each unit has its own range of numbers (end exclusive). The divisor converts thousandths of the
+/// unit to milliseconds.
 struct Unit {
     from: u128,
     to: u128,

@@ -7,7 +7,7 @@ import { encode, fetchRow, parseId, produce, type Row, search } from './record';
 export type Source = { id: string } | { rows: Row[] } | { request: SearchTopic };
 export type Options = { target: string; keepsTimestamps: boolean; keepsPartitions: boolean };
 
-/** The records of a request for one partition have to fit into one batch, which has 1 MiB by default. A character has up to 3 bytes. */
+/** A partition's records in one request must fit into one batch (1 MiB by default), at up to 3 bytes a character. */
 const REQUEST_CHARACTERS = 256 << 10;
 const REQUEST_RECORDS = 1_000;
 const TRIES = 5;
@@ -16,7 +16,7 @@ export class Replay {
   written = 0;
   /** Records that were deleted before they could be read. */
   missing = 0;
-  /** The first rows as a request that may have been carried out. Until its outcome is known, it must be retried unchanged. */
+  /** The request for the first rows. It must be retried unchanged until its outcome is known. */
   pending?: { target: string; records: string[]; key: string };
   /** The records that are not written yet, and the search for more. */
   private rows: Row[] = [];

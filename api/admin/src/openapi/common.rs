@@ -30,8 +30,7 @@ pub(super) const STREAM: &str = "x-tidegate-stream";
 /// The name, type and description of each header.
 type Headers = &'static [(&'static str, Kind, &'static str)];
 
-/// The response headers to document. An operation gets a list of headers if it has the request parameter that is paired
-/// with the list.
+/// Pairs a request parameter with the response headers to document for the operations that accept it.
 const RESPONSE_HEADERS: &[(&str, Headers)] = &[
     (
         "Idempotency-Key",

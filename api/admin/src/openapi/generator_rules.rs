@@ -105,8 +105,9 @@ fn inline_complaints(document: &Value) -> Vec<String> {
     complaints
 }
 
-/// Reports schemas that client generators mishandle. With `byte` or `contentEncoding`, some clients encode the text
-/// twice or send `null`. With a named enum as a parameter, Go clients do not compile.
+/// Reports schemas that client generators mishandle. A string schema with the format `byte` or a `contentEncoding`
+/// makes some generated clients encode the text twice or send `null`. A parameter whose type is a named enum produces a
+/// Go client that does not compile.
 fn ambiguity_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (at, fields) in objects(document) {
@@ -139,7 +140,8 @@ fn current() -> Value {
     serde_json::from_str(&document_json()).unwrap()
 }
 
-/// Bodies have one media type and a name, and every operation has a problem as its default response.
+/// Each request and response body has one media type and a named schema. Each operation's default response is the
+/// standard error body.
 #[test]
 fn bodies_have_a_name_and_one_media_type() {
     let body = json!({"content": {"a/b": {"schema": {"type": "string"}}, "a/c": {"schema": {"$ref": "#/x"}}}});

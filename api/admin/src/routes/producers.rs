@@ -26,15 +26,17 @@ struct Producer {
     /// The producer id, which goes in the header of each record batch.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     producer_id: i64,
-    /// The epoch to send with the producer's requests: 0 for an unnamed producer, at least 32768 for a named one.
+    /// The epoch to send with the producer's requests. It is 0 for a producer without a name. For a named producer it
+    /// is at least 32768, because lower epochs are left for clients to choose themselves.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     epoch: i64,
 }
 
 /// Get a producer id
 ///
-/// Returns a new, unique id for the headers of stored batches (`produceBatches`). Clients that write JSON do not need
-/// one: they use an `Idempotency-Key`, or a name of their own in `Producer-Id`.
+/// Returns a new, unique id for an idempotent producer that encodes Kafka record batches itself and sends them to
+/// `produceBatches`. Clients that write JSON do not need one: they use an `Idempotency-Key`, or a name of their own in
+/// `Producer-Id`.
 #[utoipa::path(
     post, path = "/v1/producers", operation_id = "initProducer", tag = "producers",
     responses((status = 201, description = "The new producer id", body = Producer))
@@ -66,8 +68,8 @@ async fn bind_producer(state: ApiState, path: ProducerPath) -> Result<Response, 
 /// Unbind a producer's name
 ///
 /// Undoes `bindProducer` by removing the producer id that the cluster assigned to the name. Clients that use the name
-/// can then choose their own epochs again, and partitions treat them as the producer that used the name before
-/// `bindProducer`. A later `bindProducer` assigns a new id and a higher epoch.
+/// can then choose their own epochs again. Partitions check their writes against the producer state that the name had
+/// before it was bound. A later `bindProducer` assigns a new id and a higher epoch.
 #[utoipa::path(
     delete, path = "/v1/producers/{name}", operation_id = "unbindProducer", tag = "producers", params(ProducerPath),
     responses((status = 204, description = "The name has no assigned id"))

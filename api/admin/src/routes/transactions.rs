@@ -16,7 +16,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list_transactions)).routes(routes!(get_transaction))
 }
 
-/// A transaction. A completed transaction lists no partitions and no groups.
+/// A transaction's state and what it writes to. Once the transaction has completed, `partitions` and `groups` are
+/// empty.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "transaction_id": "10c7f3a95e21b04d0007019aa4f05c3a", "state": "open", "begun_at": 1_763_709_600_000_i64,
@@ -153,9 +154,9 @@ async fn list_transactions(
 
 /// Describe a transaction
 ///
-/// Describing another user's transaction requires `describe` on the cluster. The outcome is kept for ten minutes,
-/// except for an `executeTransaction` without an idempotency key. After that, the response is 404
-/// `transaction-not-found`.
+/// Describing another user's transaction requires `describe` on the cluster. A completed transaction can be described
+/// for ten minutes; after that, the response is 404 `transaction-not-found`. A single-request transaction
+/// (`executeTransaction`) is remembered only if it had an idempotency key.
 #[utoipa::path(
     get, path = "/v1/transactions/{transaction_id}", operation_id = "getTransaction", tag = "transactions",
     params(TransactionPath), responses((status = 200, description = "The transaction", body = TransactionDetail))

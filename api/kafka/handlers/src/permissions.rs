@@ -5,7 +5,8 @@ use tidegate_model::security::{Operation, Resource, ResourceType};
 
 /// The operations that the caller may perform, as one bit per Kafka operation code. For the cluster, `name` is ignored.
 ///
-/// An operation that exists only in Kafka for this resource type is listed if the caller has the `all` permission.
+/// Kafka defines some operations that Tidegate does not have. Their bits are set if the caller has the `all`
+/// permission.
 pub(crate) fn authorized_operations(gateway: &Gateway, resource_type: ResourceType, name: &str) -> i32 {
     use Operation::{All, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write};
 

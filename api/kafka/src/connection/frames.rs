@@ -15,13 +15,13 @@ use tokio::time::{Instant, timeout_at};
 use super::closed::Closed;
 use crate::config::KafkaConfig;
 
-/// How long a request waits for room under each memory limit. It matches the two minutes after which Java's producers
-/// give up on a record.
+/// How long a request may wait for memory to become available, each time that it needs some. It matches the two minutes
+/// after which Java's producers give up on a record.
 pub(super) const MEMORY_TIMEOUT: Duration = Duration::from_mins(2);
 
 const LENGTH_BYTES: usize = 4;
-/// Size of the read-ahead buffer. A frame up to this size is read without reserving memory first, so that a consumer's
-/// heartbeat does not wait behind large produce requests. Its memory is counted later, with the decoded request.
+/// The size of a connection's read-ahead buffer. A request that fits is read without reserving memory first, so that a
+/// consumer's heartbeat does not wait behind large produce requests.
 const INBOX_BYTES: usize = 8 << 10;
 /// Kafka's default of `socket.request.max.bytes`.
 const FRAME_BYTES_MAX: usize = 100 << 20;
@@ -29,13 +29,13 @@ const FRAME_BYTES_MAX: usize = 100 << 20;
 const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of one socket read.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// A frame's buffer starts at this multiple of the bytes received so far, at most [`FIRST_BUFFER_BYTES`], and then
-/// grows by doubling. Over-allocating is cheap, because pages use no memory until they are written.
+/// Determines the initial buffer size for an incoming request: the bytes received so far times this factor, up to
+/// [`FIRST_BUFFER_BYTES`]. A large factor is cheap, because pages use no memory until they are written.
 const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
-/// The lowest rate at which a client may send a frame.
+/// The lowest rate at which a client may send a request.
 const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
-/// How far a client may fall behind `BYTES_PER_SECOND_MIN`.
+/// How far a client that is sending a request may fall behind the minimum rate, `BYTES_PER_SECOND_MIN`.
 const LAG_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Frame {
@@ -53,7 +53,7 @@ struct Partial {
     memory: Option<Incoming>,
     /// When the last read attempt was blocked by the memory limit.
     blocked_since: Option<Instant>,
-    /// The time at which the client will be `LAG_MAX` behind the minimum sending rate, `BYTES_PER_SECOND_MIN`.
+    /// When the connection times out unless more bytes of the request arrive.
     deadline: Instant,
 }
 
@@ -158,8 +158,8 @@ impl Partial {
         Ok(())
     }
 
-    /// Reads up to `most` bytes. The full amount is reserved only during the read; afterwards only the received bytes
-    /// stay reserved.
+    /// Reads up to `most` bytes from the socket. Memory for `most` bytes is reserved first, and the unused part is
+    /// released after the read.
     async fn read(&mut self, stream: &mut Stream, most: usize) -> Result<(), Closed> {
         let expiry = self.memory.as_ref().and_then(Incoming::expires_at);
         let deadline = expiry.unwrap_or(self.deadline);

@@ -39,8 +39,8 @@ pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// Maximum number of unacknowledged produce requests on one connection.
 const PIPELINED_MAX: usize = 64;
-/// A request up to this size, such as a heartbeat, may overtake large requests that are waiting for memory, as long as
-/// it fits under the limit.
+/// The size up to which a request, such as a heartbeat, may take free memory ahead of requests that are already waiting
+/// for memory. `Produce` requests never do.
 const SMALL_REQUEST_BYTES: usize = 16 << 10;
 /// A response up to this size is sent without reserving memory for it.
 const SMALL_RESPONSE_BYTES: usize = 64 << 10;
@@ -249,9 +249,12 @@ impl<'c> RequestLoop<'c> {
         }
     }
 
-    /// Reserves memory for a large response. If the memory for responses is full, a `Fetch` waits, because its batches
-    /// are still in files. Any other read-only request drops its response, which no limit would count, then waits and
-    /// runs again. A request that has already taken effect does not wait: its response is charged to another limit.
+    /// Reserves memory for a large response. If none is available, what happens depends on the request:
+    ///
+    /// - A `Fetch` waits for memory. Its batches stay on disk in the meantime.
+    /// - Any other read-only request discards its response, waits for memory, and is executed again.
+    /// - A request that has changed something responds at once. Its response is charged to the memory limit that admits
+    ///   further requests of the same kind.
     async fn count_response(
         &mut self,
         context: &Context,
@@ -363,8 +366,8 @@ impl<'c> RequestLoop<'c> {
         }
     }
 
-    /// Builds the context that is passed to a request's handler. Before the login there is no caller, so the context
-    /// acts as the node and is used only for auditing.
+    /// Builds the context that is passed to a request's handler. The context has the logged-in user's permissions, or
+    /// the node's own if nobody has logged in.
     fn context(&self, request: &Request) -> Context {
         Context {
             gateway: self.login.caller().unwrap_or(&self.config.gateway).clone(),

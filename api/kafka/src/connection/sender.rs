@@ -24,8 +24,8 @@ const SENDFILE_BYTES_MIN: u64 = 32 << 10;
 const WRITE_BYTES: usize = 128 << 10;
 /// How long a client has to read each part of a response.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a response that is waiting for a slow client updates how many of its segment files count against the
-/// open-file limit.
+/// While a fetch response waits for a slow client, the segment files that it keeps open are recounted at this interval,
+/// to enforce the open-file limit.
 const FILE_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
@@ -141,8 +141,8 @@ impl Sender {
     }
 }
 
-/// Counts against the open-file limit the segments that only this response keeps open, because they were rolled or
-/// deleted since the fetch. Active segments are not counted, because their logs keep them open anyway.
+/// Charges the open-file limit for the segment files that are still open only because this response has yet to send
+/// them. These are the segments that were rolled or deleted since the fetch.
 fn count_released_files(unsent: &[Part], permit: &mut Permit) -> Result<(), Closed> {
     let files = FileRange::released_files(unsent.iter().filter_map(|part| match part {
         Part::File(range) => Some(range),

@@ -22,7 +22,7 @@ const TOPIC_ID_VERSION: i16 = 13;
 const WITHOUT_SESSION: i32 = -1;
 const NEW_SESSION: i32 = 0;
 
-/// Caps a fetch response at the bytes that the caller's quota allows in this time. A larger response would throttle the
+/// Limits a fetch response to this many seconds' worth of the caller's byte quota. A larger response would throttle the
 /// next fetch for longer, and clients give up after 30 s.
 const QUOTA_TIME_MAX: Duration = Duration::from_secs(10);
 

@@ -1,7 +1,7 @@
 //! Writes the response to a `Fetch`. The library's encoder would copy the batches.
 
 use bytes::BufMut as _;
-use tidegate_cluster::gateway::{ReadAnswer, ReadContent, ReadSet, TopicRef};
+use tidegate_cluster::gateway::{ReadContent, ReadResponse, ReadSet, TopicRef};
 
 use super::fields::{leader_code, storage_code};
 use crate::errors::count_for_partition;
@@ -27,7 +27,7 @@ impl ResponseWriter {
         Self { version, body: Body::default() }
     }
 
-    pub(super) fn write(mut self, error_code: i16, session_id: i32, set: &ReadSet, responses: &[ReadAnswer]) -> Body {
+    pub(super) fn write(mut self, error_code: i16, session_id: i32, set: &ReadSet, responses: &[ReadResponse]) -> Body {
         let out = self.body.bytes();
         out.reserve(128 + responses.len() * PARTITION_BYTES);
         // The throttle time.
@@ -65,7 +65,7 @@ impl ResponseWriter {
         }
     }
 
-    fn partition(&mut self, response: &ReadAnswer) {
+    fn partition(&mut self, response: &ReadResponse) {
         let code = response.result.as_ref().err().map_or(0, leader_code);
         count_for_partition("Fetch", code);
 

@@ -16,8 +16,9 @@ use crate::{errors, names};
 pub(crate) struct RequestGuards(BTreeMap<TopicPartition, Result<VerificationGuard, i16>>);
 
 impl RequestGuards {
-    /// Obtains the verification guards (KIP-890) for the producer of the request's first batch. Batches from any other
-    /// producer fail validation.
+    /// Verifies that the partitions of the request's transactional batches are in the producer's open transaction
+    /// (KIP-890). The producer is taken from the first transactional batch. Batches from other producers are rejected
+    /// later.
     pub(crate) async fn of(context: &Context, request: &ProduceRequest) -> Self {
         let Some(name) = &request.transactional_id else { return Self::default() };
         let mut producer = None;
@@ -41,7 +42,8 @@ impl RequestGuards {
         Self(partitions.into_iter().zip(guards).collect())
     }
 
-    /// Returns a partition's verification guard or error code; `None` if its batch is not transactional.
+    /// Returns the proof that a partition is in the producer's open transaction (its verification guard), or an error
+    /// code. Returns `None` if the partition's batch is not transactional.
     pub(crate) fn get(&self, topic: &str, index: i32) -> Result<Option<VerificationGuard>, i16> {
         if self.0.is_empty() {
             return Ok(None);

@@ -83,8 +83,9 @@ impl Request {
         })
     }
 
-    /// Converts the body to a version that the decoders support. Version 2 of the share requests only adds flags that
-    /// have no effect here: a fetch always respects its record limit, and a renewal requests no records.
+    /// Returns the request body and the version in which to decode it. Version 2 of `ShareFetch` and `ShareAcknowledge`
+    /// is converted to version 1, which the protocol library supports. The flags that version 2 adds make no difference
+    /// to Tidegate.
     pub(super) fn decodable(&self) -> (Bytes, i16) {
         let (number_bytes, flag_bytes) = match (self.key, self.version) {
             (ApiKey::ShareFetch, 2) => (24, 2),

@@ -60,7 +60,7 @@ impl IssuerConfig {
             config.check_keys().map_err(|problem| format!("auth.jwt.{}.{problem}", config.name))?;
             if let Some(other) = configs[..at].iter().find(|other| other.issuer == config.issuer) {
                 return Err(format!(
-                    "auth.jwt.{}.issuer: auth.jwt.{}.issuer has the same value",
+                    "auth.jwt.{}.issuer: auth.jwt.{}.issuer has the same value; each provider needs its own issuer",
                     config.name, other.name
                 ));
             }

@@ -56,7 +56,8 @@ pub(super) struct Provider {
     token_file: Option<IssuerFile>,
     http: reqwest::Client,
     url: Url,
-    /// The issuer that the discovery document at `url` must name; `None` if `url` leads to the JWKS.
+    /// The issuer name to expect in the OpenID discovery document at `url`. `None` if `url` points directly to the
+    /// keys.
     discovered_issuer: Option<String>,
 }
 
@@ -139,7 +140,8 @@ impl Provider {
 pub(super) fn jwks_uri(document: &Value, issuer: &str) -> Result<Url, String> {
     if document["issuer"] != issuer {
         return Err(format!(
-            "the discovery document names the issuer {:.200}, not \"{issuer}\"",
+            "the identity provider's discovery document names the issuer {:.200}, not \"{issuer}\", which is the \
+             configured issuer",
             document["issuer"].to_string()
         ));
     }

@@ -31,7 +31,7 @@ impl IssuerFile {
         content.and_then(|content| parse(&content)).map_err(|reason| format!("{}: {reason}", self.path.display()))
     }
 
-    /// As [`IssuerFile::parse_now`], outside of the runtime's threads.
+    /// Reads and parses the file on another thread, so that the async runtime is not blocked.
     pub(super) async fn parse<T: Send + 'static>(&self, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, String> {
         let reading = Arc::clone(&self.reading).lock_owned().await;
         let file = self.clone();

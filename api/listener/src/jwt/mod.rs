@@ -96,7 +96,8 @@ impl Issuers {
         self.issuers.iter().map(|issuer| &issuer.config)
     }
 
-    /// Verifies a token in compact form. Only a token with an unknown key waits for its provider, for at most 10 s.
+    /// Verifies a JWT. If its signing key is unknown, this waits up to 10 s for the provider's keys to be downloaded
+    /// again.
     ///
     /// # Errors
     /// [`JwtError`].
@@ -145,7 +146,7 @@ impl Issuers {
         key.ok_or(JwtError::Invalid("the issuer does not publish the token's key"))
     }
 
-    /// Calls [`KeySet::signer`] outside of the runtime's threads.
+    /// Finds which of `keys` signed the token. Runs on another thread, so that the async runtime is not blocked.
     async fn signer_among(&self, keys: &Arc<KeySet>, signed: &Arc<Signed>) -> Result<Option<Digest>, JwtError> {
         if keys.candidates(signed).next().is_none() {
             return Ok(None);

@@ -35,8 +35,8 @@ struct State {
 }
 
 impl State {
-    /// Requests a download of the issuer's public keys, unless they have changed since `seen` or `paused_until` is
-    /// still in the future. Returns whether the download task must be woken.
+    /// Requests a new download of the issuer's public keys, and returns whether the download task must be woken. Does
+    /// nothing if the current keys are already newer than `seen`, or while downloads are rate-limited (`paused_until`).
     fn want(&mut self, seen: &Arc<KeySet>, now: Duration) -> bool {
         let is_due = !self.is_wanted && now >= self.paused_until && Arc::ptr_eq(seen, &self.keys);
         self.is_wanted |= is_due;

@@ -60,7 +60,7 @@ impl Tls {
         TlsReplacer(Arc::downgrade(&self.settings))
     }
 
-    /// The handshake of a listener, as [`Stream::accept`](crate::stream::Stream::accept) describes it.
+    /// Performs the server side of the TLS handshake. See [`Stream::accept`](crate::stream::Stream::accept).
     pub(crate) async fn accept(
         &self,
         stream: TcpStream,

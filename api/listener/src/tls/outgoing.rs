@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
 
-/// Builds the TLS settings for requests to external servers. Without `roots`, the system's trust store is loaded, but
-/// only if `is_https` is set, because a system may have none.
+/// Builds the TLS settings for requests to external servers. `roots` are the trusted CAs, by default the system's trust
+/// store. The trust store is not loaded for plain HTTP (`is_https` is false), because a system may have none.
 ///
 /// # Errors
 /// The trust store cannot be read.

@@ -36,8 +36,8 @@ pub(crate) fn subject_of(certificate: &[u8]) -> Option<(String, Timestamp)> {
     Some((text(certificate.subject().as_raw())?, Timestamp::from_millis(end)))
 }
 
-/// Formats a distinguished name, reading every byte. The library's parser skips what it cannot read, so it could give
-/// two subjects the same text.
+/// Formats a certificate's distinguished name as text. The library's parser is not used because it skips what it cannot
+/// read, which could give two different subjects the same text.
 fn text(name: &[u8]) -> Option<String> {
     let relative = |set: &&[u8]| {
         let attributes = elements(set, Tag::Set)?.into_iter().map(attribute).collect::<Option<Vec<_>>>()?;

@@ -78,7 +78,8 @@ impl<R: QueuedRange> SendfileQueue<R> {
         self.ranges.lock()
     }
 
-    /// Queues a file range of at most [`PIECE_BYTES`]. Returns a dummy slice of the same length to give to hyper.
+    /// Queues a file range of at most [`PIECE_BYTES`]. Returns a dummy slice of the same length to give to hyper. When
+    /// hyper writes that slice, the socket sends the file range instead.
     fn push(&self, range: R) -> Bytes {
         let placeholder = &REGION[..usize::try_from(range.bytes()).unwrap_or(usize::MAX)];
         self.ranges().push_back(range);

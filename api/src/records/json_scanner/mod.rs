@@ -226,8 +226,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Skips a scalar or an empty container and returns true, or skips the opening of another container and returns
-    /// false.
+    /// Starts skipping a JSON value. Returns true if the whole value was skipped, as for a scalar, `[]` or `{}`.
+    /// Returns false after entering a non-empty array or object.
     fn begin_value(&mut self) -> Result<bool, ScanError> {
         match self.peek() {
             Some(b'"') => self.skip_string().map(|()| true),

@@ -35,7 +35,7 @@ const HEADER_PREFIX: &str = "record-header-";
 /// The common prefix of the `Record-` headers.
 const PREFIX: &str = "record-";
 
-/// The record fields taken from HTTP headers. They describe one record, unless the body is a batch of CloudEvents.
+/// The record fields, such as key and timestamp, that a raw produce request gives in its HTTP headers.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RawRecord<'a> {
     key: Option<Cow<'a, [u8]>>,

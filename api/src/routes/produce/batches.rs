@@ -45,9 +45,9 @@ pub(crate) struct ProduceBatchesQuery {
     /// `drop` for copies of batches that were written elsewhere.
     #[param(inline, nullable = false)]
     producers: Option<Producers>,
-    /// Writes the batches as copies that keep their offsets and timestamps, for example in a restore. If the
-    /// partition's log does not end at this offset, nothing is written and the response is 409 `offset-mismatch`.
-    /// Offsets that no batch covers remain empty. Producer ids are dropped.
+    /// The partition's expected log end offset. With this parameter, the batches keep their original offsets and
+    /// timestamps, as a restore needs. If the partition's log does not end at this offset, nothing is written and the
+    /// response is 409 `offset-mismatch`. Offsets that no batch covers remain empty. Producer ids are dropped.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }

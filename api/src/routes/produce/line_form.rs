@@ -67,7 +67,7 @@ impl LineForm {
         fields.content().into_iter().for_each(|field| produce.add_content(field));
     }
 
-    /// How errors refer to records in this format.
+    /// Returns the input format, which determines how an error response identifies an invalid record.
     pub(super) fn problems(&self) -> Form {
         if matches!(self, Self::Value(_)) { Form::Values } else { Form::Record }
     }

@@ -32,13 +32,14 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Produce a stream of records
 ///
-/// The body has one record on each line, as in `ProduceRequest.records`. Blank lines are skipped. With
-/// `Content-Type: text/plain`, each line is the text of a record. Lines are written as they arrive, and the response
-/// follows at the end of the body. A stream can last for days, and the client can pause. If the connection breaks, each
-/// complete line that has arrived is written.
+/// The body has one record on each line, as in `ProduceRequest.records`. Blank lines are skipped. With `Content-Type:
+/// text/plain`, each line is the text of a record. Lines are written as they arrive, and the response follows at the
+/// end of the body. A stream can last for days, and the client can pause. If the connection breaks, each complete line
+/// that has arrived is written.
 ///
-/// If a line is invalid or a write fails, the problem contains the number of written records (`committed_records`), the
-/// `line` at which to continue, and whether some of the following lines may have been written (`in_doubt`).
+/// If a line is invalid or a write fails, the error response contains the number of written records
+/// (`committed_records`), the `line` at which to continue, and whether some of the following lines may have been
+/// written (`in_doubt`).
 ///
 /// With an `Idempotency-Key`, the client can instead resend the whole body without creating duplicates. Such a stream
 /// is written and deduplicated in pieces of 1,000 lines, and the last piece is written only when the body is complete.

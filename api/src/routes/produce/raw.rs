@@ -53,18 +53,19 @@ pub(crate) struct ProduceRawQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     pub(super) timeout_ms: Option<u64>,
-    /// Write only if the partition's records end at this offset, as in `produceToPartition`. Requires a partition.
+    /// Makes the write conditional on the partition ending at this offset, as in `produceToPartition`. The request must
+    /// name a partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expected_offset: Option<u64>,
     /// How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is stored
     /// as the header `tg-deliver-at`. Readers other than queues see the record immediately.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) delay_ms: Option<i64>,
-    /// An alternative to `delay_ms`: the time at which the record is due, in ms since 1970-01-01 UTC.
+    /// An alternative to `delay_ms`: the earliest time at which queues deliver the record, in ms since 1970-01-01 UTC.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub(super) deliver_at: Option<i64>,
-    /// How long after its due time queues may still deliver the record, in ms. It is stored as the header
-    /// `tg-expires-at`.
+    /// The record's time to live in queues, in ms, counted from when it becomes due for delivery. It is stored as the
+    /// header `tg-expires-at`.
     #[param(nullable = false, minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     pub(super) ttl_ms: Option<i64>,
     /// The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default

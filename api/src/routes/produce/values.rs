@@ -76,7 +76,8 @@ struct ProduceValuesQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
-    /// Write only if the partition's records end at this offset, as in `produceToPartition`. Requires a partition.
+    /// Makes the write conditional on the partition ending at this offset, as in `produceToPartition`. The request must
+    /// name a partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }
@@ -89,9 +90,10 @@ struct ProduceValuesQuery {
 /// JSON if it starts like a JSON object or a list of objects, and text otherwise. CloudEvents are handled as in
 /// `produceRaw`.
 ///
-/// A JSON body, and any body with a `Content-Length`, an `Idempotency-Key` or an `expected_offset`, is validated before
-/// it is written, so a 4xx response means that nothing was written. Other bodies are written line by line as they
-/// arrive, as in `produceStream`. Retries with the same `Idempotency-Key` create no duplicates.
+/// A JSON body is validated in full before it is written, so a 4xx response means that nothing was written. The same
+/// holds for any request with a `Content-Length`, an `Idempotency-Key` or an `expected_offset`. Other bodies are
+/// written line by line as they arrive, as in `produceStream`. Retries with the same `Idempotency-Key` create no
+/// duplicates.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/values", operation_id = "produceValues", tag = "records",
     params(TopicPath, ProduceValuesQuery, KeyHeader),
@@ -154,9 +156,9 @@ enum ReceivedBody {
     Lines(BodyLayout, Box<BodyLines>),
 }
 
-/// Reads the whole body if the request has a `Content-Length`, an idempotency key or `expected_offset`, or if the body
-/// is declared as JSON or detected as a JSON array. For any other body, returns a reader that yields lines as they
-/// arrive.
+/// Reads the body whole, or returns a reader that yields its lines as they arrive. A body that is declared as JSON or
+/// starts like a JSON array is read whole. So is the body of a request with a `Content-Length`, an idempotency key or
+/// `expected_offset`.
 async fn read(
     state: &ApiState,
     parts: &Parts,

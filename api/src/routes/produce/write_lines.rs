@@ -210,9 +210,10 @@ impl OpenStream {
         }
     }
 
-    /// Parses lines into a produce. With an `Idempotency-Key`, parsing continues past lines that violate the topic's
-    /// rules, because an earlier attempt may have written them before the rule existed. The first such line is
-    /// returned.
+    /// Parses lines into a produce request. A line that the topic rejects is normally an error.
+    ///
+    /// With an `Idempotency-Key`, parsing continues, and the first rejected line is returned with the request. The
+    /// request may be a retry of lines that were written before the topic's config changed, and must then succeed.
     fn read_lines<'g>(
         &mut self,
         gateway: &'g Gateway,
@@ -259,8 +260,9 @@ fn is_for_room(error: &ApiError) -> bool {
     error.code() == ErrorCode::Overloaded && error.side_effects() == SideEffects::None
 }
 
-/// The maximum duration of a streamed produce, if any. With an idempotency key it is at most half the deduplication
-/// window, so that a retry at the same speed repeats each write while the original is still remembered.
+/// The time limit for a streamed produce request that has an idempotency key; `None` without a key. The limit is at
+/// most half of `idempotency.window.ms`, so that the original writes are still remembered when the client resends the
+/// stream.
 fn longest(has_key: bool, config: &TopicConfig) -> Option<Duration> {
     let window = Duration::from_millis(config.key_window_ms.unsigned_abs());
     has_key.then(|| DURATION_MAX.min(window / 2))
@@ -275,8 +277,10 @@ async fn over(ends: Option<(Instant, Duration)>) -> Duration {
 
 fn too_long(longest: Duration) -> ApiError {
     let why = if longest < DURATION_MAX { ", half of idempotency.window.ms" } else { "" };
-    let detail =
-        format!("a stream with an Idempotency-Key can last at most {longest:?}{why}: resume at `line` with a new key");
+    let detail = format!(
+        "a stream with an Idempotency-Key can last at most {longest:?}{why}; send the rest with a new key, \
+             starting at the line number in this error's `line` field"
+    );
     ApiError::new(ErrorCode::RequestTimeout, detail)
 }
 

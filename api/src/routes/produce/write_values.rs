@@ -41,8 +41,8 @@ pub(super) struct ValueBody {
 /// A request whose records have been submitted to their partitions and await acknowledgement.
 struct Submitted {
     pending: PendingProduce,
-    /// The error for the first record that violates the topic's rules. It is not reported if an earlier attempt already
-    /// wrote the body.
+    /// The error for the first record that the topic rejects. It is ignored if the request turns out to be a retry
+    /// whose records were already written.
     refused: Option<ApiError>,
 }
 

@@ -140,8 +140,8 @@ pub(super) async fn run(
     last.map_or(Ok(()), Err)
 }
 
-/// Rejects a run against a different cluster. After a cluster is lost, a scheduled backup may reach its replacement
-/// before the restore, and must not overwrite the lost cluster's accounts and configs.
+/// Fails if the backup directory holds a backup of a different cluster. This protects the backup of a lost cluster: a
+/// scheduled backup of the empty replacement cluster would overwrite the saved accounts and configs.
 fn check_cluster(backup: &Backup, cluster_id: &str, sources: &[Source], path: &Path) -> Result<(), Failure> {
     let is_other = !backup.cluster_id.is_empty() && backup.cluster_id != cluster_id;
     let may_be_restored = sources.iter().any(|source| backup.topics.contains_key(&source.description.name));
@@ -169,7 +169,7 @@ fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
 }
 
 impl Run<'_> {
-    /// Stores the group offsets, and reports any that could not be saved.
+    /// Keeps the consumer groups' committed offsets for the backup, and reports any that could not be saved.
     fn set_groups(&mut self, groups: Result<groups::Groups, Failure>) {
         match groups {
             Ok(groups) => {
@@ -185,8 +185,8 @@ impl Run<'_> {
         }
     }
 
-    /// Saves the queues whose topics this run has `copied`. Other queues keep their earlier state, which matches the
-    /// earlier copy of their topics.
+    /// Saves the state of the queues whose topics this backup run has `copied`. For other queues, the backup keeps the
+    /// state from an earlier run, because that state matches the records in the backup.
     fn save_queues(&mut self, existing: &[TopicSummary], copied: &[TopicResult]) {
         let Some(queues) = self.queues.take() else { return };
         let exists = |name: &String| existing.iter().any(|topic| topic.name == *name);
@@ -269,8 +269,8 @@ impl Run<'_> {
         Ok(sources)
     }
 
-    /// Refreshes the topic descriptions until each partition's last stable offset has reached the high watermark in the
-    /// original description, that is, until the transactions that were open then have finished.
+    /// Waits until the transactions that are open in `topics` have finished. It refreshes the descriptions until each
+    /// partition's last stable offset reaches the high watermark that the partition had at the start.
     async fn await_transactions(&self, topics: &mut [TopicDescription]) -> Result<(), Failure> {
         let begun = Instant::now();
         // A topic with an unknown end is not copied.
@@ -401,8 +401,8 @@ impl Run<'_> {
 }
 
 impl Source {
-    /// Whether `history`, the topic's current log id and leader epochs, shows that the log has not been replaced or
-    /// lost records since the backup run started.
+    /// Whether the topic still has the records that it had when the backup run started. Returns `false` if its current
+    /// `history` shows that the topic was recreated, or that a leader change truncated those records.
     fn is_start_of(&self, history: &TopicHistory) -> bool {
         let is_kept = |(then, now): (&PartitionDescription, &HistoryPartition)| {
             now.epochs

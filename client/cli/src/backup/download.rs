@@ -28,8 +28,8 @@ use super::retry::RetryLimit;
 const FILE_BYTES: u64 = 256 << 20;
 /// Bytes requested in one fetch.
 const FETCH_BYTES: u64 = 8 << 20;
-/// A backup of a compacted partition repeatedly copies the records that arrived during its previous round of copying.
-/// It stops after a round of at most this many records, which are read before they can be compacted.
+/// The threshold at which the backup of a compacted partition has caught up with the producers. The backup keeps
+/// copying newly arrived records until one round of copying covers at most this many offsets.
 const CAUGHT_UP_RECORDS: u64 = 1_000;
 
 /// How much of one topic this backup run has downloaded.
@@ -223,7 +223,7 @@ impl<'r> Download<'r> {
         Ok(added)
     }
 
-    /// The partition's entry in the backup.
+    /// Returns the manifest entry that describes what has been backed up of this partition so far.
     fn known(&self, target: SourcePartition<'_>) -> PartitionBackup {
         self.backup
             .topics
@@ -241,8 +241,10 @@ impl<'r> Download<'r> {
         }
     }
 
-    /// Copies a partition from the end of its existing backup (`found`) up to offset `latest`. After a failure, the
-    /// batches copied so far are kept, unless they would replace a finished copy.
+    /// Copies a partition's records from the end of its existing backup (`found`) up to offset `latest`.
+    ///
+    /// If copying fails, the batches copied so far normally stay in the backup. A partial copy never replaces a
+    /// complete one, however.
     async fn partition(
         &mut self,
         target: SourcePartition<'_>,

@@ -66,8 +66,8 @@ pub(super) struct OffsetRestore<'r> {
     pub(super) output: &'r Output,
     pub(super) topic: &'r str,
     pub(super) backup: &'r TopicBackup,
-    /// Whether to keep the offsets that a group has already committed in the topic. Set if the topic is the original or
-    /// was completely restored earlier, because those offsets are then newer than the backup's.
+    /// Whether a group's existing committed offsets take precedence over those in the backup. True if the topic was
+    /// never lost or was fully restored earlier, because the existing offsets are then newer.
     pub(super) keeps_present: bool,
 }
 

@@ -8,8 +8,9 @@ use tidegate_transfer::failure::Failure;
 use super::manifest::{PartitionBackup, TopicBackup};
 use super::retry::RetryLimit;
 
-/// The maximum number of holes (missing offset ranges) in a topic's backup. A node accepts twice as many in a restore,
-/// because retention can create more holes while a backup is running.
+/// The maximum number of holes in a topic's backup. A hole is a range of offsets whose records were deleted before they
+/// could be copied. The node's limit for a restore is twice as high, which leaves room for holes that appear during a
+/// backup run.
 const HOLES_MAX: usize = 20_000;
 
 /// Fetches a topic's history (log ids, leader epochs and missing offset ranges) from the node.
@@ -17,8 +18,8 @@ pub(super) async fn read(client: &Client, retry: RetryLimit<'_>, topic: &str) ->
     retry.call(async || client.topic_history(topic).await).await
 }
 
-/// Returns the log id that identifies the topic's current lifetime (from creation to deletion), which is the first in
-/// `history`. Falls back to `topic_id` if the history is empty, as it is after an interrupted backup run.
+/// Returns the id of the topic's current log, which changes when the topic is deleted and recreated. Returns `topic_id`
+/// if `history` is empty, as it is after an interrupted backup run.
 pub(super) fn log_id<'h>(history: &'h TopicHistory, topic_id: &'h str) -> &'h str {
     history.logs.first().map_or(topic_id, |log| &log.log_id)
 }

@@ -69,9 +69,8 @@ pub(super) struct QueueBackup {
     pub(super) settings: QueueSettings,
     /// Whether the queue had stopped dead-lettering and pushing because its credential was no longer valid.
     pub(super) credential_ended: bool,
-    /// Snapshots of the queue's delivery state. The first was taken by the latest backup run that saved the queue,
-    /// before that run copied any records. Any others come from earlier runs, and cover only topics that have since
-    /// been deleted.
+    /// Snapshots of the queue's delivery state. The first is the most recent, taken just before the topics' records
+    /// were copied. Older snapshots are kept only for topics that have since been deleted.
     pub(super) snapshots: Vec<QueueSnapshot>,
 }
 
@@ -121,8 +120,7 @@ pub(super) struct TopicBackup {
     pub(super) partitions: Vec<PartitionBackup>,
     /// The number of replicas, unless it was the cluster's default.
     pub(super) replication_factor: Option<u16>,
-    /// The consumer groups' committed offsets in this topic, read just before the backup run chose the offsets up to
-    /// which it copies the partitions.
+    /// The consumer groups' committed offsets in this topic. They are read before the topic's records are copied.
     pub(super) groups: GroupOffsets,
     /// The topic's log ids, leader epochs and missing offset ranges, fetched after the records were copied.
     pub(super) history: TopicHistory,

@@ -59,8 +59,8 @@ impl QueueBackup {
         self.snapshots.iter().flat_map(|snapshot| &snapshot.sources)
     }
 
-    /// Carries over the queue's state for deleted topics from the `earlier` run, because a deleted topic's records also
-    /// stay in the backup.
+    /// Copies the queue's saved state for deleted topics from the `earlier` backup run into this one. The records of a
+    /// deleted topic stay in the backup, so restoring them needs that state.
     pub(super) fn keep_deleted_topics(&mut self, earlier: Option<&Self>, exists: impl Fn(&String) -> bool) {
         self.snapshots.iter_mut().for_each(|snapshot| snapshot.sources.retain(|source| exists(&source.topic)));
         for snapshot in earlier.iter().filter(|it| it.created_at == self.created_at).flat_map(|it| &it.snapshots) {
@@ -74,7 +74,8 @@ impl QueueBackup {
         self.settings.topics = Some(self.topics().filter(|topic| exists(topic) || has_state(topic)).cloned().collect());
     }
 
-    /// Whether the node redacted the push endpoint's URL, leaving only its origin.
+    /// Whether the saved URL of the queue's push (webhook) endpoint is incomplete, because the node revealed only its
+    /// scheme, host and port.
     pub(super) fn lacks_url(&self) -> bool {
         self.settings.push.as_ref().is_some_and(|push| push.url.ends_with('…'))
     }
@@ -86,9 +87,10 @@ pub(super) struct QueueRestore<'r> {
     pub(super) retry: RetryLimit<'r>,
     pub(super) output: &'r Output,
     pub(super) backup: &'r Backup,
-    /// The topics whose queues can be restored: they are restored under their original names, or are already complete.
+    /// The topics for which queue state can be restored. These are the topics being restored under their original
+    /// names, and the topics that already have all of the backup's records.
     pub(super) topics: Vec<&'r str>,
-    /// The topics that this restore writes to, and closes to clients meanwhile, by their names in the cluster.
+    /// The names of the topics that this restore writes to. Clients cannot use these topics until the restore finishes.
     pub(super) closed: Vec<&'r str>,
 }
 
@@ -128,10 +130,10 @@ impl<'r> QueueRestore<'r> {
         Ok(plans)
     }
 
-    /// Restores the queues. Their topics must be fully restored and still closed to clients.
+    /// Restores the queues. Their topics must be fully restored, and not yet available to clients.
     ///
-    /// If the node refuses to create a queue, the first refusal is returned inside `Ok`. The caller can then still open
-    /// the topics to clients, because running the restore again can add the queue.
+    /// A queue that the node refuses to create is skipped, and the first such error is returned as `Ok(Some(_))`. The
+    /// restore can still finish, and running it again later adds the missing queue.
     pub(super) async fn carry_out(&self, plans: &[QueuePlan<'_>]) -> Result<Option<Failure>, Failure> {
         let Self { client, retry, output, .. } = *self;
         let mut refusal = None;
@@ -172,7 +174,8 @@ impl<'r> QueueRestore<'r> {
         self.output.warning(&format!("not restored: {what}"));
     }
 
-    /// Returns the snapshot's partitions that are being restored and that a queue with these settings reads.
+    /// Selects the partitions for which the queue's saved state is imported. A partition qualifies if it is being
+    /// restored and the queue, with these `settings`, reads it.
     fn sources_for(&self, saved: &'r QueueBackup, settings: &QueueSettings) -> Vec<&'r SnapshotSource> {
         let is_read = |source: &SnapshotSource| match source.dead_letters {
             true => settings.dead_letter_topic.as_ref() == Some(&source.topic),
@@ -258,9 +261,10 @@ impl<'r> QueueRestore<'r> {
         Ok(QueuePlan { name, saved, sources, settings: Some(settings) })
     }
 
-    /// Rejects the restore if an existing queue has the name of a group in the backup. Also rejects it if the queue is
-    /// not paused and reads a restored topic for which the backup lacks its state, because it would redeliver finished
-    /// records.
+    /// Checks that a queue which already exists in the cluster does not conflict with the restore.
+    ///
+    /// The queue must not have the same name as a consumer group in the backup. It must also be paused if the backup
+    /// lacks its state for a restored topic that it reads, because it would deliver acknowledged records again.
     fn check_present(&self, Queue { name, settings, .. }: &Queue, plan: Option<&QueuePlan<'_>>) -> Result<(), Failure> {
         if self.topics.iter().any(|topic| self.backup.topics[*topic].groups.contains_key(name)) {
             return Err(Failure::Local(format!(
@@ -294,8 +298,9 @@ impl<'r> QueueRestore<'r> {
         }
     }
 
-    /// Whether an existing queue may be left over from an interrupted restore. This requires that it is not the
-    /// original queue, is paused, has the backup's settings, and has no acknowledged, lost or leased records.
+    /// Whether an existing queue appears to have been created by an interrupted restore and never used. Such a queue
+    /// has the backed-up queue's settings but a different creation time. It is also paused, and has no acknowledged,
+    /// lost or leased records.
     async fn is_unused(&self, queue: &Queue, saved: &QueueBackup) -> Result<bool, Failure> {
         let as_created = QueueSettings {
             topics: Some(saved.topics().filter(|topic| self.has(topic)).cloned().collect()),

@@ -58,9 +58,9 @@ enum TargetState {
     Nothing,
     /// The topic is empty, or contains only some of the backup's records.
     Part,
-    /// The original topic still exists, but has lost its last records.
+    /// The topic that was backed up still exists in the cluster, but has lost records at the end of its log.
     ShortOriginal,
-    /// The topic in the cluster needs no records from the backup: it is the original topic, or was already fully
+    /// The topic in the cluster needs no records from the backup, because it was never lost or was already fully
     /// restored.
     All,
 }
@@ -359,9 +359,11 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the backup's cluster configs to apply to the target cluster, omitting any that the target has set
-    /// itself. Configs such as retention could delete records in unrelated topics, so none is applied unless the target
-    /// is a new cluster without other topics (`is_alone`).
+    /// Returns the backup's cluster configs to apply to the target cluster. Configs that the target has already set are
+    /// left unchanged.
+    ///
+    /// Configs are applied only to a new cluster that has no other topics (`is_alone`), because a config such as
+    /// retention could delete those topics' records.
     async fn plan_cluster_config(&self, is_alone: bool) -> Result<ConfigChange, Failure> {
         let Self { client, retry, backup, .. } = *self;
         if backup.cluster_config.is_empty() {

@@ -171,8 +171,8 @@ impl<'r> Upload<'r> {
         if is_ours { Ok(latest) } else { Err(foreign()) }
     }
 
-    /// For a partition that ends with a transaction marker, returns whether its last record matches the backup's last
-    /// record before `end`.
+    /// Whether the last record batch in the target partition equals the backup's last record batch before offset `end`.
+    /// Transaction markers are ignored.
     async fn has_records_before(&self, place: PartitionUpload<'_>, end: u64) -> Result<bool, Failure> {
         let fetch = Fetch { from: StartPosition::Tail(1), max_bytes: Some(1), ..Fetch::default() };
         let found = self.retry.call(async || self.client.fetch_batches(place.topic, place.partition, &fetch).await);
@@ -246,9 +246,9 @@ impl<'r> Upload<'r> {
         Ok(())
     }
 
-    /// Writes an empty record batch, so that the restored partition skips offsets for which the backup has no records.
-    /// The batch covers the offsets from `next` up to `end`, or up to the limit on how many offsets one request may
-    /// span.
+    /// Writes an empty record batch, so that the restored partition skips the offsets from `next` up to `end`, for
+    /// which the backup has no records. One request can span only a limited number of offsets, so a large gap takes
+    /// several calls.
     async fn send_empty(&mut self, place: PartitionUpload<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
         let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
         let batch = Offset::new(*next)
@@ -303,7 +303,7 @@ struct Request {
     bytes: BytesMut,
     batches: usize,
     records: u64,
-    /// The offset after the last batch.
+    /// The offset after the last record batch in this upload request.
     end: u64,
 }
 
@@ -322,7 +322,7 @@ enum Stopped {
     Failed(Failure),
     /// It is not known whether the last request was written.
     Uncertain(Error),
-    /// The request was too large. The next ones have fewer batches.
+    /// The node rejected the upload request as too large. The upload continues with fewer batches per request.
     TooLarge,
 }
 

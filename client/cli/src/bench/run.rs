@@ -35,7 +35,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const FILL_RECORDS: u64 = 200_000;
 /// The size of each produce request that fills the topic before a consume benchmark.
 const FILL_BODY_BYTES: usize = 256 << 10;
-/// The fetch size during the measurement, and the fetch size for verifying records.
+/// The number of bytes that the benchmark requests in each fetch while it is measuring.
 const PAGE_BYTES: usize = 1 << 20;
 const COMPARE_BYTES: usize = 8 << 20;
 

@@ -83,7 +83,7 @@ pub(crate) fn run(command: &ClusterCommand, invocation: &Invocation) -> Result<(
     })
 }
 
-/// Formats a fault as one line. If `names_node` is set, the line includes the node's id.
+/// Formats one problem from a health report as a line of text. If `names_node` is set, the line includes the node's id.
 fn fault_line(fault: &Fault, names_node: bool) -> String {
     let node = fault.node_id.filter(|_| names_node).map(|node| format!(" on node {node}")).unwrap_or_default();
     let partition = fault

@@ -84,8 +84,8 @@ pub(crate) struct SeekArguments {
     yes: bool,
 }
 
-/// Describes a group with the offsets at which it will resume. These are lower than the committed offsets if a log has
-/// lost its last records.
+/// Describes a consumer group with the offsets at which it will resume reading. These are normally the committed
+/// offsets, but are lower if a partition has lost the end of its log.
 async fn exported(client: &Client, name: &str) -> Result<GroupDescription, Failure> {
     let mut group = client.describe_group(name).await?;
     let offsets = client.export_offsets(name).await?;
@@ -192,7 +192,7 @@ fn text(style: OutputStyle, group: &GroupDescription) -> String {
     )
 }
 
-/// Formats the member table. It is needed because the partition table omits members that have no partitions.
+/// Formats a table of a consumer group's members, including those that have no partitions.
 fn members(style: OutputStyle, members: &[GroupMember]) -> String {
     let row = |member: &GroupMember| {
         let instance = member.instance_id.as_deref().unwrap_or("-");

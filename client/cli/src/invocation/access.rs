@@ -82,7 +82,7 @@ impl Access {
         Ok(self.with_authorization(Some(format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose()))))))
     }
 
-    /// Replaces the header `Authorization`, or removes it.
+    /// Sets the `Authorization` header to `value`, or removes the header if `value` is `None`.
     pub(crate) fn with_authorization(mut self, value: Option<String>) -> Self {
         self.headers.remove(AUTHORIZATION);
         self.headers.extend(value.map(|value| (AUTHORIZATION.to_owned(), value.into())));

@@ -205,8 +205,9 @@ impl Contexts {
         Ok(())
     }
 
-    /// Adds a context, or replaces it completely so that a new server never receives the old server's headers. The
-    /// first context becomes the current context.
+    /// Saves a context (a named server URL with credentials). An existing context with this name is replaced
+    /// completely, so that a new server never receives the old server's headers. The first context saved becomes the
+    /// default.
     pub(crate) fn insert(&mut self, name: &str, Destination { server, access }: Destination) {
         self.contexts.insert(name.to_owned(), Context::new(server, access, None));
         if self.contexts.len() == 1 {
@@ -214,8 +215,8 @@ impl Contexts {
         }
     }
 
-    /// Returns the name of a context with the URL `server`. Prefers the current context, and then a context with a
-    /// login.
+    /// Returns the name of a saved context whose server URL is `server`. If several match, prefers the current context,
+    /// and then one that has a token from `tidegate login`.
     pub(crate) fn name_of(&self, server: &str) -> Option<&str> {
         let matching = self
             .contexts
@@ -226,7 +227,8 @@ impl Contexts {
         best.map(|(name, _)| name.as_str())
     }
 
-    /// Returns the headers and certificates of the context with the URL `server`, if that context has a login.
+    /// Returns the headers and certificates that are saved for the URL `server`, provided that `tidegate login` has
+    /// stored a token for it.
     pub(crate) fn login_for(&self, server: &str) -> Option<Access> {
         let context = self.contexts.get(self.name_of(server)?)?;
         context.login.is_some().then(|| context.destination().access)

@@ -129,10 +129,11 @@ impl Invocation {
         self.destination().map(|(server, _)| server)
     }
 
-    /// Returns the server, and the headers and certificates to use with it. Flags override environment variables.
-    /// Variables override the context, unless the context was selected with `--context`.
+    /// Returns the server, and the headers and certificates to use with it.
     ///
-    /// If the server is given as a URL, the login of a context with the same URL is used.
+    /// Flags take precedence, then environment variables, then the saved context. A context selected with `--context`
+    /// ranks above the environment variables. If the server is given as a URL, any token that `tidegate login` saved
+    /// for that URL takes the place of the context.
     pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
         let AccessOverrides { flags, variables } = &self.given;
         // A command with a URL does not need the contexts file, so an invalid file is ignored here.
@@ -157,8 +158,9 @@ impl Invocation {
         Ok((Server { url, origin }, access.and(flags)))
     }
 
-    /// Returns the name of the context (a saved server URL with credentials) for this command: the context that was
-    /// named, the one with the given server URL, or else the current one.
+    /// Returns the name of the context (a saved server URL with credentials) that this command uses. If the user gave a
+    /// server URL, this is the context with that URL. If the user gave neither a URL nor a context, it is the current
+    /// context.
     pub(crate) fn context_name(&self, contexts: &Contexts) -> Option<String> {
         let name = match &self.target {
             ServerChoice::Server(named) => contexts.name_of(&named.value),

@@ -86,7 +86,8 @@ impl Report<'_> {
         if self.deliveries.is_anything_in() { SideEffects::Possible } else { SideEffects::None }
     }
 
-    /// The failure of the first record that was not written. Its cause decides the exit code.
+    /// Builds the error of `produce` from the first record that was not written. That record's error determines the
+    /// exit code.
     fn failure(&self) -> Failure {
         let line = self.deliveries.first_failed_line().unwrap_or_default();
         let Some(failed) = &self.failed else { return Failure::Local(self.account()) };

@@ -67,7 +67,7 @@ struct Runner<'r> {
     running: watch::Sender<usize>,
     done: Cell<u64>,
     failed: Cell<u64>,
-    /// Why the command cannot be started.
+    /// The error from starting the worker's child process, if it could not be started.
     error: Cell<Option<std::io::Error>>,
     must_stop: Notify,
 }

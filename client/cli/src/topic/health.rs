@@ -39,8 +39,8 @@ impl TopicProblem {
     }
 }
 
-/// Returns the problems of a topic's partitions, from the faults that the node reports or from the state of the leader
-/// and replicas.
+/// Returns the problems of a topic's partitions, as listed in the topic's health report. For a partition that the
+/// report does not mention, checks the state of its leader and replicas instead.
 fn partition_problems(topic: &TopicDescription) -> Vec<TopicProblem> {
     let new = |partition: &PartitionDescription, problem: &str, detail: String| TopicProblem {
         topic: Some(topic.name.clone()),
@@ -61,7 +61,8 @@ fn partition_problems(topic: &TopicDescription) -> Vec<TopicProblem> {
     found
 }
 
-/// Returns the problems of the whole node, each once.
+/// Returns the problems in the topics' health reports that affect a whole node rather than one partition, without
+/// duplicates.
 fn node_problems(topics: &[TopicDescription]) -> Vec<TopicProblem> {
     let faults = topics.iter().flat_map(|topic| &topic.health.faults).filter(|fault| fault.partition.is_none());
     let mut found: Vec<TopicProblem> = Vec::new();

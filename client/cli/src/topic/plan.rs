@@ -113,7 +113,8 @@ impl Plan {
     }
 }
 
-/// The plan of `topic create`. An existing topic is compared with the given settings.
+/// Returns what `topic create` would change. If the topic already exists (`live`), the plan lists the settings in which
+/// it differs from `wanted`.
 pub(super) fn create(name: &str, wanted: &NewTopic, live: Option<&TopicDescription>) -> Plan {
     let mut changes = Vec::new();
     let mut compare = |pointer: &str, wanted: Option<Value>, actual: Option<Value>| {

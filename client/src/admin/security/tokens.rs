@@ -79,8 +79,8 @@ pub struct NewToken {
     /// A human-readable label.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The lifetime. A token lasts 10 minutes by default and at most 30 days, and never outlives the caller's
-    /// credential. An API key does not expire by default.
+    /// The new credential's lifetime. For a token, the default is 10 minutes and the maximum is 30 days. A token also
+    /// expires when the credential that created it does. An API key does not expire by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
     /// Restricts what the new credential may do. By default, a token inherits the caller's scope.
@@ -89,7 +89,7 @@ pub struct NewToken {
     /// Rate limits for requests made with this credential.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
-    /// Whether this credential may create tokens. By default, only a credential without a scope may.
+    /// Whether the new credential may create tokens. Defaults to `true` if it has no `scope`, and to `false` otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub can_mint: Option<bool>,
 }

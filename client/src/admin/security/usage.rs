@@ -22,7 +22,7 @@ pub struct Usage {
 /// A producer name to which [`Client::bind_producer`] has assigned a producer id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerName {
-    /// The user who owns the producer name; `User:ANONYMOUS` if the name got its producer id while authentication was
+    /// The user who owns the producer name; `User:ANONYMOUS` if the name was registered while authentication was
     /// disabled.
     pub principal: String,
     pub name: String,
@@ -56,8 +56,8 @@ impl Client {
         .await
     }
 
-    /// Removes the producer id that was assigned to one of a user's producer names or, with `None`, to each of them. A
-    /// name without an assigned id is ignored.
+    /// Unregisters the producer name `name` of the user `principal`, or all of that user's producer names if `name` is
+    /// `None`. A name that is not registered is ignored.
     ///
     /// # Errors
     /// Only the common request errors.

@@ -41,7 +41,7 @@ enum Event {
     Arrives(Message),
     /// The producer gets the response of a request.
     Responds(u64, BatchResult),
-    /// A request times out in a partition's reorder buffer, and the partition responds to it.
+    /// A simulated partition stops waiting for the predecessors of an out-of-order produce request, and responds to it.
     Releases(usize),
     ProducerId(Result<ProducerIdentity, Error>),
 }
@@ -87,8 +87,8 @@ struct World<'c> {
     /// The producer's requests without a response.
     in_flight: HashMap<u64, ReadyBatch>,
     next_request: u64,
-    /// The requests that a partition has rejected. The simulated network delivers no later duplicate of them, because
-    /// the protocol assumes that none arrives.
+    /// The produce requests that a simulated partition has rejected. The simulated network never delivers these again,
+    /// because the producer assumes that a rejected request cannot be written later.
     refused: HashSet<u64>,
     /// The batches that reached their partition out of order, ahead of a batch with a lower sequence number.
     too_early: HashSet<(usize, ProducerSequence)>,
@@ -103,7 +103,7 @@ struct World<'c> {
     /// Ids that another producer has fenced.
     fenced_ids: HashSet<i64>,
     config: ProducerConfig,
-    /// The percentage of requests with a fault.
+    /// The percentage of requests that the simulated network drops, delays, duplicates or rejects.
     fault_rate: u32,
     next_id: i64,
     is_an_id_used_up: bool,

@@ -152,7 +152,8 @@ impl World<'_> {
         }
     }
 
-    /// Responds to buffered requests whose predecessors have arrived.
+    /// Makes a simulated partition process the out-of-order produce requests that it has buffered, once the batches
+    /// with the preceding sequence numbers have arrived.
     fn release_buffered(&mut self, place: usize) {
         loop {
             let buffered = std::mem::take(&mut self.partitions[place].buffered);

@@ -19,7 +19,7 @@ pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(360);
 /// A request on the network.
 #[derive(Debug, Clone)]
 pub(super) struct Message {
-    /// The number of the producer's request.
+    /// The number that identifies this produce request in the simulation.
     pub(super) request: u64,
     pub(super) partition: usize,
     pub(super) producer: ProducerSequence,
@@ -44,14 +44,15 @@ pub(super) enum Response {
     Rejected(Vec<u32>),
     /// The cluster has not assigned the producer id.
     UnknownId,
-    /// The outcome is unknown, because a newer copy of the request replaced this one in the reorder buffer.
+    /// The request's outcome is unknown. It was waiting for earlier sequence numbers when a retry of the same batch
+    /// arrived and took its place.
     Unknown,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ProducerEntry {
     pub(super) epoch: i16,
-    /// The first accepted sequence of the epoch.
+    /// The first sequence number that the simulated partition accepted in this producer epoch.
     pub(super) begins: i32,
     pub(super) next: i32,
     pub(super) last: VecDeque<WrittenBatch>,
@@ -74,7 +75,7 @@ pub(super) struct WrittenBatch {
 
 #[derive(Debug)]
 pub(super) struct BufferedRequest {
-    /// When the request times out in the reorder buffer.
+    /// When this out-of-order produce request stops waiting for the earlier sequence numbers.
     pub(super) until: Duration,
     pub(super) message: Message,
 }
@@ -95,7 +96,8 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    /// Returns the response, or `None` if the request must wait in the reorder buffer.
+    /// Handles a produce request in the simulated partition, and returns the response. Returns `None` if the request
+    /// arrived out of order and must wait for earlier sequence numbers.
     pub(super) fn receive(&mut self, now: Duration, message: &Message, is_last_chance: bool) -> Option<Response> {
         let Message { producer, values, .. } = message;
         if producer.id < self.ids_from {
@@ -151,8 +153,8 @@ impl Partition {
         self.batches.push(WrittenBatch { producer, records, base });
     }
 
-    /// Drops the last batches, and rebuilds the producer state from the rest. Each producer's first batch is kept,
-    /// because a partition that does not know a producer would accept any batch in flight.
+    /// Simulates losing the end of the log: drops the last batches, and rebuilds the producer state from the rest. Each
+    /// producer's first batch is kept, so that the partition still knows the producer and checks its sequence numbers.
     pub(super) fn lose_end(&mut self, now: Duration, batches: usize) {
         let firsts =
             self.producers.keys().filter_map(|id| self.batches.iter().position(|batch| batch.producer.id == *id));
@@ -170,8 +172,10 @@ impl Partition {
         self.producers.retain(|_, known| known.active + FORGOTTEN_AFTER > now);
     }
 
-    /// Buffers a request until its predecessors arrive. Returns the evicted request, if any, with its response: an
-    /// older copy of this request, or the request with the highest sequence if the producer's buffer is full.
+    /// Buffers an out-of-order produce request until the earlier sequence numbers arrive.
+    ///
+    /// This can evict a buffered request, which is returned with its response. A retry evicts the earlier copy of the
+    /// same request. A full buffer evicts the request with the highest sequence number.
     pub(super) fn buffer(&mut self, now: Duration, message: Message) -> Option<(Message, Response)> {
         let producer = message.producer;
         let expected = self.producers.get(&producer.id).map_or(0, |known| known.next);
@@ -186,8 +190,8 @@ impl Partition {
         (own().count() > BUFFERED_MAX).then(|| (self.buffered.remove(last).message, Response::Gap(expected)))
     }
 
-    /// Removes and returns an out-of-order request that has waited too long for its predecessors. If the partition does
-    /// not know the request's producer, returns that producer's buffered request with the lowest sequence number.
+    /// Removes and returns a buffered out-of-order request whose wait has timed out. For a producer that is new to the
+    /// partition, the timeout releases that producer's request with the lowest sequence number instead.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Message> {
         self.forget(now);
         let due = self.buffered.iter().position(|buffered| buffered.until <= now)?;

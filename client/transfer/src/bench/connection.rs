@@ -77,7 +77,7 @@ impl Node {
         Self { endpoint, authority, timeout }
     }
 
-    /// Returns `in_flight` senders that share one connection.
+    /// Returns `in_flight` handles that share one connection to the node. Each handle sends one request at a time.
     pub fn senders(&self, in_flight: u16) -> Vec<Connection> {
         if in_flight == 1 {
             return vec![Connection { node: self.clone(), open: Open::One(None) }];

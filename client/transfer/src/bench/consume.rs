@@ -39,8 +39,8 @@ pub enum ConsumeMode {
     Around,
     /// Read to the end, then wait for new records. Measures the latency of each fetch.
     Follow,
-    /// Waits for new records until the offsets in `ends` are reached, and measures end-to-end latency. Each record's
-    /// value contains its send time, counted from the instant `epoch`.
+    /// Measures end-to-end latency: the time from sending a record to receiving it. Each record's value contains its
+    /// send time, relative to the instant `epoch`. Reading stops at the offsets in `ends`.
     Latency { epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>> },
 }
 

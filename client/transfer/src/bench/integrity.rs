@@ -12,7 +12,8 @@ use twox_hash::XxHash3_64;
 
 /// The name of the hash function. Results that used a different function cannot be compared.
 pub const ALGORITHM: &str = "sum-xxh3-64";
-/// The maximum number of offset ranges per partition. A partition has several ranges only after errors.
+/// The maximum number of ranges of acknowledged offsets that the benchmark tracks per partition. Without errors, the
+/// offsets form a single range.
 const RANGES_MAX: usize = 100_000;
 
 /// A summary (offset ranges and hash sum) of one partition's records, used to compare the acknowledged records with the
@@ -146,7 +147,10 @@ impl Digests {
             let covered =
                 ranges.iter().try_fold(0_u64, |sum, (start, end)| sum.checked_add(end.saturating_sub(*start)));
             if !in_order || covered != Some(records) {
-                return Err(format!("partition {partition}: its offset ranges do not match {records} records"));
+                return Err(format!(
+                    "partition {partition}: the benchmark result is invalid, because its offset ranges do not match \
+                     {records} records"
+                ));
             }
             let ranges = ranges.into_iter().map(|(start, end)| start..end).collect();
             digests.partitions.insert(partition, Digest { records, sum, ranges });

@@ -64,7 +64,8 @@ struct State {
 }
 
 impl State {
-    /// Counts an error. With `--rate`, the time since the request was due is also recorded as a latency.
+    /// Counts a failed produce request. In a fixed-rate benchmark (`--rate`), also records the time since the request's
+    /// scheduled send time as a latency.
     fn failed(&mut self, error: &Error, due: Instant, is_open_loop: bool) {
         self.tally.error(error);
         if is_open_loop {

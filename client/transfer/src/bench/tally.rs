@@ -12,8 +12,8 @@ use super::schedule::Unsent;
 /// The largest latency that the histogram can record.
 const LATENCY_MAX: Duration = Duration::from_secs(600);
 
-/// The maximum number of distinct latencies recorded for requests that were scheduled but never sent. This is enough
-/// for the histogram's three significant digits.
+/// Requests that the benchmark scheduled but never sent are added to the latency histogram in groups that share one
+/// latency value. This is the maximum number of groups.
 const UNSENT_GROUPS: u64 = 100_000;
 
 /// Counters for one kind of request.
@@ -99,7 +99,8 @@ impl RequestStats {
         }
     }
 
-    /// Records requests that were never sent. Each request adds `latencies` samples to the histogram.
+    /// Adds the waiting time of requests that the benchmark scheduled but never sent to the latency histogram. Each
+    /// request counts as `latencies` samples.
     pub fn unsent(&mut self, unsent: Unsent, now: Instant, latencies: u64) {
         for (due, requests) in unsent.groups(UNSENT_GROUPS) {
             self.waited(due, now, requests.saturating_mul(latencies));

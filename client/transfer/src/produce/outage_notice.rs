@@ -17,7 +17,7 @@ pub(super) enum Notice {
 /// Detects outages by comparing the producer's counters between checks.
 #[derive(Debug, Default)]
 pub(super) struct OutageNotice {
-    /// The counts of acknowledged batches and completed requests when the node last responded.
+    /// The producer's count of acknowledged batches when the node last responded.
     batches: u64,
     requests: u64,
     last_answer: Duration,

@@ -255,7 +255,8 @@ impl<'s> Transfer<'s> {
         }
     }
 
-    /// Adds one record's result to the report, along with the results that are ready for the records directly after it.
+    /// Adds one record's result to the report of `produce`. Then adds the results of the following records, up to the
+    /// first that is still pending.
     fn record(&mut self, delivered: DeliveryResult) {
         let mut next = Some(delivered);
         while let Some(DeliveryResult { line, result }) = next {

@@ -145,8 +145,8 @@ impl<R: BufRead> Elements<R> {
         if self.is_many { Expected::Begin } else { Expected::Nothing }
     }
 
-    /// Reads an element, and consumes the comma or bracket after it. A value outside an array (`is_alone`) has no such
-    /// delimiter, and ends at its closing character or at white space.
+    /// Reads one JSON value into `element`. Inside an array, also consumes the comma or bracket after the value.
+    /// Outside an array (`is_alone`), the value ends at its closing character or at white space.
     fn element(&mut self, element: &mut Vec<u8>, is_alone: bool) -> Result<(), InputError> {
         let line = self.line;
         let mut nesting = Nesting::default();

@@ -62,7 +62,7 @@ pub struct DeliveryReport {
     uncertain: u64,
     failed: u64,
     unbroken_to_line: Option<u64>,
-    /// The first input line with a record that was not written, if earlier records on the same line were written.
+    /// The input line of the first failed record, if that line holds several records and was therefore partly written.
     partial_line: Option<u64>,
     /// The number of records written after the first failed record.
     written_after_failure: u64,

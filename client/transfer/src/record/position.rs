@@ -106,7 +106,7 @@ impl FromStr for PositionArgument {
             return Err(format!("did you mean '{lower}'?"));
         }
         if looks_like_a_time(text) {
-            return Err(format!("a time begins with '@': did you mean '@{text}'?"));
+            return Err(format!("a time must begin with '@': did you mean '@{text}'?"));
         }
         parse_ago(text).map(Self::Ago)
     }

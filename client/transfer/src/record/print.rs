@@ -24,8 +24,8 @@ struct Columns {
 }
 
 impl Columns {
-    /// The column layouts, from widest to narrowest. The time is dropped first because it is the widest column. Next,
-    /// long keys are shortened. Last, the columns that the user can filter by (`--partition`, `--key`) are dropped.
+    /// The column layouts for printing records, from widest to narrowest. Narrower layouts first drop the time, then
+    /// shorten the key, and finally drop further columns.
     const ALL: [Self; 5] = [
         Self { time: true, partition: true, key: 20 },
         Self { time: false, partition: true, key: 20 },

@@ -8,8 +8,8 @@ pub struct InitialOffsets {
     pub partition: u32,
     /// The first stored offset.
     pub earliest: u64,
-    /// The last stable offset. It is `u64::MAX` if the leader does not know it, which is allowed only if reading
-    /// neither starts nor stops relative to the partition's end.
+    /// The partition's last stable offset, or `u64::MAX` if the leader does not know it yet. A read that needs the
+    /// partition's end, such as `--from end`, fails instead of using `u64::MAX`.
     pub latest: u64,
 }
 
@@ -84,15 +84,15 @@ impl Range {
         Ok(Span { partition, next, end, end_time })
     }
 
-    /// Whether reading starts or stops relative to a partition's current end: `--from` or `--until` is `end` or `-N`,
-    /// or neither `--until` nor `--follow` is given.
+    /// Whether the partitions' current end offsets are needed. They are if `--from` or `--until` is `end` or `-N`. They
+    /// are also needed without `--until` and `--follow`, because reading then stops at the current end.
     pub(crate) fn needs_end(&self) -> bool {
         let is_from_end = |point| matches!(point, PositionArgument::End | PositionArgument::BeforeEnd(_));
         is_from_end(self.from) || self.until.map_or(!self.follow, is_from_end)
     }
 
-    /// Checks that `--until` is not before `--from`, if both are offsets, both are times or both count back from the
-    /// end.
+    /// Checks that `--until` is not before `--from`. Only positions of the same kind are compared, such as two offsets
+    /// or two times.
     ///
     /// # Errors
     /// A message if the range ends before it begins.

@@ -29,8 +29,8 @@ pub(super) fn each_value(
     Ok(())
 }
 
-/// Chooses the error to report if the end of a JSON value was not found. Prefers a syntax error in `beginning`, the
-/// part already read, over `error`, because a truncated value appears to continue over all following lines.
+/// Chooses the most helpful error for a JSON value whose end was not found. If the part already read (`beginning`) has
+/// a syntax error, returns that error, because it is the likely cause. Otherwise returns `error`.
 fn cause(beginning: &[u8], error: InputError) -> InputError {
     match serde_json::from_slice::<IgnoredAny>(beginning) {
         Err(mistake) if !mistake.is_eof() => InputError::new(error.line, reason(&mistake)),

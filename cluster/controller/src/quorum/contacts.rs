@@ -34,8 +34,8 @@ pub(super) struct Contacts {
     /// For each member, the time at which this leader sent the latest request that the member accepted.
     accepted: Mutex<BTreeMap<u64, Instant>>,
     writes: Mutex<Writes>,
-    /// Set while this node is a leader that gets no responses from a majority. The node then stops sending, so that the
-    /// others elect a new leader even if its messages could still reach them.
+    /// Set while this node leads the quorum but gets no responses from a majority. The node then stops sending Raft
+    /// messages. If they still reached the other voters, they would keep those voters from electing a new leader.
     is_muted: AtomicBool,
     /// Set when a leader's log conflicts with entries that this node has already applied.
     is_forked: AtomicBool,

@@ -72,8 +72,8 @@ struct Timers {
     draw: u8,
     /// The number of elections that this node has started since it last knew a leader.
     attempts: u32,
-    /// Until this time, this leader keeps sending entries even without responses from a majority, which gives the
-    /// voters time to respond. Afterwards, a leader without a majority stops sending.
+    /// The end of a grace period in which this leader sends log entries even though no majority has responded. If there
+    /// is still no majority after this time, the leader stops sending.
     trial_until: Instant,
 }
 
@@ -151,7 +151,8 @@ impl Elections {
         }
     }
 
-    /// Reports that Raft has stopped.
+    /// Waits for Raft to stop, and then publishes that no controller is known. Logs an error if a storage failure or a
+    /// panic was the cause.
     async fn finish(&self) {
         let mut changes = self.raft.metrics();
         // An error means that the channel is closed and already holds the final metrics.
@@ -293,11 +294,12 @@ impl Elections {
             .then(|| u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Starts an election and returns true. Returns false without starting one if this node's disk is too slow to
-    /// respond, or if a leader or candidate has contacted this node since the contact `heard`.
+    /// Starts a Raft election, and returns whether it did. It does not if this node is blocked on its disk, or has
+    /// heard from a leader or candidate since `heard`.
     ///
-    /// openraft waits only briefly for a vote, and a slow disk needs longer to store one. The votes are therefore first
-    /// requested outside openraft. The voters can then grant openraft's request for the same vote without a write.
+    /// The votes are requested twice, because openraft's timeout is too short for a slow disk. The first request, sent
+    /// here, gives each voter time to store its vote. The voter can then grant openraft's own request without a disk
+    /// write.
     async fn campaign(
         &self,
         membership: &Membership<u64, Member>,
@@ -332,7 +334,7 @@ impl Elections {
         self.raft.data_metrics().borrow().last_log
     }
 
-    /// Calls all other voters at once. Yields the id of each with its result.
+    /// Sends a request to all other voters concurrently. Yields each voter's id with its result.
     fn call_voters<F: Future>(
         &self,
         membership: &Membership<u64, Member>,

@@ -21,8 +21,9 @@ use super::log_store::{Failure, blocking};
 /// A counter that a voter keeps raising in its store, so that an older copy of the store can be recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct StoreGeneration {
-    /// The broker epoch of the process that saved this generation. A node that was restored from an older copy of its
-    /// store gets a new epoch only after it has caught up, so a restart cannot hide the older copy.
+    /// The broker epoch of the process that saved this counter. It is compared before `count`. A restart alone cannot
+    /// make an outdated store look current, because a node gets a new broker epoch only after its metadata has caught
+    /// up.
     pub(super) broker_epoch: u64,
     /// A counter that the process increments each time it saves the store generation. It orders the generations within
     /// one broker epoch.
@@ -32,8 +33,8 @@ pub(crate) struct StoreGeneration {
 /// The last known generation counter of each voter's metadata store, by store id.
 pub(super) type StoreGenerations = BTreeMap<Uuid, StoreGeneration>;
 
-/// Spaces out the periodic writes of the store generation counter, so that they do not keep a slow disk busy. One slow
-/// write alone does not lengthen the pause, because a snapshot of the machine can cause it.
+/// Chooses the pause between writes of the store generation, a counter that each voter saves periodically. The pause
+/// grows after two slow writes in a row, so that these writes do not keep a slow disk busy.
 #[derive(Debug, Default)]
 pub(crate) struct GenerationPacing {
     last_write: Duration,
@@ -78,7 +79,8 @@ impl GenerationTracker {
         self.state.lock().known.clone()
     }
 
-    /// Records the generation that another store has announced. The next [`GenerationTracker::renew`] saves it.
+    /// Remembers the generation counter that another voter has announced for its metadata store. The next
+    /// [`GenerationTracker::renew`] writes it to disk.
     pub(crate) fn note(&self, store_id: Uuid, generation: StoreGeneration) {
         self.state.lock().known.insert(store_id, generation);
     }

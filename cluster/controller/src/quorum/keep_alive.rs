@@ -14,9 +14,9 @@ use super::network::Network;
 use super::raft::{TypeConfig, VoteRecord};
 use super::raft_config::RaftTimeouts;
 
-/// While this node leads the metadata quorum, sends a keep-alive to each member that has not acknowledged any request
-/// sent in the last 1.5 Raft heartbeat intervals. Keep-alives need no disk access, so a slow disk does not cause an
-/// election. None are sent while this leader is muted to let another voter take over.
+/// Runs on the quorum's leader, and keeps slow disks from causing an election. If a member has acknowledged nothing for
+/// 1.5 Raft heartbeat intervals, it is sent a keep-alive, a message that needs no disk access. A leader that is letting
+/// another voter take over sends none.
 pub(super) async fn send_keep_alives(raft: &Raft<TypeConfig>, network: &Network, timings: &RaftTimeouts) {
     let contacts = &network.contacts;
     let keep_alive = async |member: PeerClient, vote: VoteRecord| {

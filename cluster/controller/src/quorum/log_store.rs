@@ -142,8 +142,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         saved.map_err(|failure| failure.on(ErrorSubject::Vote, ErrorVerb::Write))
     }
 
-    /// Reads the stored vote, without letting a restarted leader resume its term. Its store may have been restored from
-    /// an older copy, and it would then write different entries under log ids that its followers already have.
+    /// Reads this node's Raft vote from disk. A node that was the leader before it restarted does not resume leading,
+    /// and must win a new election. Its store may have been restored from an older copy, and in the same term it could
+    /// then reuse log ids for different entries.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = blocking(&self.kv, |kv| -> Result<_, Failure> {
             let Some(vote) = kv.vote()? else {

@@ -88,15 +88,17 @@ impl PreVotes {
         self.replies.insert(voter, vote);
     }
 
-    /// The voters whose granted pre-vote counts without waiting for the other replies, because they have known a leader
-    /// since they started and their stores cannot be older copies.
+    /// The voters that have granted the pre-vote and can be counted immediately. Such a voter has been in contact with
+    /// a leader since it started, and its metadata store is not suspected of being an older copy.
     pub(super) fn trusted(&self) -> BTreeSet<u64> {
         self.select(|vote| vote.agrees && vote.restarted_ms.is_none() && !self.may_be_old(vote))
     }
 
-    /// The voters whose granted pre-vote counts after all voters have replied or timed out. A restarted voter counts
-    /// only if no voter's log is ahead of the candidate's. If replies are missing, it must also have been running for
-    /// `grace`, and its store must not be suspected of being an older copy.
+    /// The voters that count in favour of an election, once every pre-vote request has returned or timed out.
+    ///
+    /// A voter that has just restarted may have lost log entries. Its agreement therefore counts only if no voter's log
+    /// is ahead of the candidate's. If some voters did not reply, there are two more conditions: the restarted voter
+    /// has been running for `grace`, and its store is not suspected of being an older copy.
     pub(super) fn after_all_replies(&self, grace: Duration) -> BTreeSet<u64> {
         let is_any_ahead = self.replies.values().flatten().any(|vote| vote.is_ahead);
         let is_any_missing = self.replies.values().any(Option::is_none);

@@ -17,7 +17,7 @@ pub struct RaftTimeouts {
     pub election: Duration,
     /// The timeout of a vote request, including the time to connect.
     pub vote_call: Duration,
-    /// The timeout for sending one part of a snapshot, and for installing the snapshot after the last part.
+    /// The timeout for sending one part of a Raft snapshot. For the last part, it includes installing the snapshot.
     pub snapshot_call: Duration,
     /// The time after which a proposed command fails with [`QuorumError::Timeout`].
     pub propose: Duration,
@@ -56,9 +56,9 @@ impl RaftTimeouts {
         self.election * 8
     }
 
-    /// How long a voter waits without a message from the leader before it starts an election. `rank` is the number of
-    /// voters with lower ids, excluding the leader, and `draw` is random jitter. Different ranks never get the same
-    /// timeout.
+    /// A voter's election timeout: how long it waits without a message from the leader before it starts an election.
+    /// The timeout grows with `rank`, so that voters do not start elections together. `rank` is the voter's position
+    /// among the followers, sorted by node id. `draw` adds random jitter.
     pub(super) fn election_after(&self, rank: usize, draw: u8) -> Duration {
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         self.election + 2 * self.heartbeat * rank + self.heartbeat * 3 / 2 * u32::from(draw) / u32::from(u8::MAX)

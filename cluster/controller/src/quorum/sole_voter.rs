@@ -19,7 +19,8 @@ use uuid::Uuid;
 use super::log_store::{Failure, decode_entry, encode_entry};
 use super::raft::{AppliedRecord, Member, StoredRaftState, TypeConfig, VoteRecord};
 
-/// A recovery plan: the node's view of its cluster, and the data that is missing if the node continues alone.
+/// A plan for making one node the only voter after a majority of the voters was permanently lost. It lists the
+/// partitions that would lose data.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub node_id: NodeId,
@@ -88,8 +89,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Applies the plan, and gives the store the id `store_id`. The other members become learners whose stores count as
-    /// lost, and an operator must replace or remove them.
+    /// Makes this node the only voter, and gives its metadata store the new id `store_id`. The other members become
+    /// learners and cannot rejoin with their old stores. An operator must replace or remove them.
     ///
     /// # Errors
     /// [`QuorumError::Start`] if the store cannot be written.

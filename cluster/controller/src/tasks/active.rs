@@ -181,9 +181,11 @@ impl Controller {
         }
     }
 
-    /// Makes at most one change to the quorum's membership. In order of priority, it completes a half-finished change
-    /// of voters, switches to the voters that `next_voters` chooses, or removes a learner that is offline and has been
-    /// unresponsive for `learner_timeout`.
+    /// Makes at most one change to the quorum's membership, the first of these that applies:
+    ///
+    /// 1. Complete an interrupted change of voters.
+    /// 2. Switch to the voters that `next_voters` chooses.
+    /// 3. Remove an offline learner that has been unresponsive for `learner_timeout`.
     async fn change_members_once(&self) -> Result<(), QuorumError> {
         let _changing = self.changing.lock().await;
         let image = self.metadata().image;

@@ -27,8 +27,8 @@ impl Registration {
         image.nodes.get(&node).map(|node| Self { version: node.broker_epoch, process: node.process.id })
     }
 
-    /// Whether the metadata `own` is recent enough to contain this registration of `node` but does not, which means
-    /// that the histories have diverged.
+    /// Whether this registration of `node` is missing from the local metadata `own`, although `own` is recent enough to
+    /// contain it. If so, the two nodes' metadata logs have diverged.
     pub(super) fn is_missing_in(self, own: &VersionedImage, node: NodeId) -> bool {
         let is_other = |known: Self| known.version <= self.version && known != self;
         own.version >= self.version && Self::of(&own.image, node).is_some_and(is_other)
@@ -40,7 +40,8 @@ impl Registration {
 pub(super) struct Comparison {
     /// The member's registration is missing from this node's metadata.
     pub(super) conflicts: bool,
-    /// The member has stopped following the controller in order to preserve its own history.
+    /// The member has found that its metadata log has diverged from the controller's, and has stopped replicating so
+    /// that its own entries are preserved.
     pub(super) is_forked: bool,
 }
 

@@ -16,7 +16,8 @@ struct RevokedLease {
 
 #[derive(Debug)]
 pub(super) struct LeaseGrants {
-    /// When this process started. A previous process may have renewed any node's lease up to this time.
+    /// When this process started. Lease renewals are not stored, so this node assumes that it renewed every other
+    /// node's lease just before the restart.
     started_at: Instant,
     granted_at: BTreeMap<NodeId, Instant>,
     revoked: BTreeMap<NodeId, RevokedLease>,
@@ -27,11 +28,11 @@ impl LeaseGrants {
         Self { started_at, granted_at: BTreeMap::new(), revoked: BTreeMap::new() }
     }
 
-    /// Renews a node's lease (its permission to serve clients) and returns true, or returns false while the lease is
-    /// revoked.
+    /// Renews another node's lease (its permission to serve clients). Returns false if the controller has revoked the
+    /// lease in order to fence the node.
     ///
-    /// `since` is the metadata version at which the node was last registered, fenced or unfenced. A revocation ends
-    /// when that version changes: once the node is fenced, the metadata itself keeps the node from serving.
+    /// `since` is the metadata version at which the node was last registered, fenced or unfenced. A revocation that was
+    /// made for an earlier `since` no longer applies.
     pub(super) fn grant(&mut self, node: NodeId, since: u64, now: Instant) -> bool {
         let is_withdrawn = self.revoked.get(&node).is_some_and(|it| since <= it.since && now < it.until);
         if !is_withdrawn {

@@ -34,8 +34,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 type JoinResult = Result<(NodeId, Result<JoinReply, QuorumError>), CallError>;
 
 impl Controller {
-    /// Sends the controller a heartbeat at each interval, and immediately when the controller changes, a peer is
-    /// suspected to be down, or there is a fault to report.
+    /// Sends the controller a heartbeat at each interval. An extra one is sent when the controller changes, a peer
+    /// appears to be down, or this node has a health problem to report.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let mut leaders = self.quorum.leaders();
         let mut reports = self.own_report.subscribe();
@@ -65,9 +65,12 @@ impl Controller {
         }
     }
 
-    /// Sends one heartbeat to the controller, and returns whether it responded. Sends nothing if this node knows no
-    /// controller or cluster id, if its metadata history has diverged, or if the quorum's membership does not list its
-    /// current store id and address.
+    /// Sends one heartbeat to the controller, and returns whether it responded. Returns false without sending in these
+    /// cases:
+    ///
+    /// - This node knows no controller or no cluster id.
+    /// - Its metadata log has diverged from the controller's.
+    /// - The quorum's membership does not list its current store id and address.
     async fn heartbeat(&self, leader: Option<NodeId>, heartbeat: &Heartbeat) -> bool {
         let me = self.identity();
         let is_known = self
@@ -113,7 +116,8 @@ impl Controller {
         self.answered_at.lock().is_some_and(|at| at.elapsed() < session_timeout)
     }
 
-    /// Sends a join request to all known addresses. Returns `None` if the node was accepted, and its status otherwise.
+    /// Asks to join the cluster, at all known peer addresses. Returns `None` if this node was accepted, and otherwise
+    /// the reason why it must wait or was refused.
     async fn join(self: &Arc<Self>) -> Result<Option<MemberStatus>, QuorumError> {
         if self.quorum.is_forked() {
             return Ok(Some(MemberStatus::Waiting(format!("metadata-differs: {OWN_FORK}"))));
@@ -191,7 +195,8 @@ impl Controller {
     }
 }
 
-/// Derives a node's status from the replies to its join requests; `None` if the node was accepted.
+/// Evaluates the replies to this node's requests to join the cluster. Returns `None` if it was accepted, and otherwise
+/// the reason why it must wait or was refused.
 fn status_after<'a>(
     me: &NodeInfo,
     why_no_election: Option<&str>,

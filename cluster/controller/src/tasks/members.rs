@@ -23,7 +23,8 @@ use super::{Controller, voters};
 /// The maximum number of metadata quorum members. It is limited because the leader sends every log entry to every
 /// member.
 const MEMBERS_MAX: usize = 128;
-/// How long a node waits for a membership change to reach its own metadata. A removed node never receives the change.
+/// How long a node waits for a membership change to appear in its own metadata. A timeout is needed because a node
+/// never receives the change that removes it.
 const SHOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Controller {
@@ -139,8 +140,7 @@ impl Controller {
         Ok(JoinReply::Accepted)
     }
 
-    /// Returns the reason why a node cannot join, such as a wrong cluster id or a duplicate node id. A replaced
-    /// metadata store is checked separately.
+    /// Returns the reason why a node cannot join the cluster, such as a wrong cluster id or a duplicate node id.
     async fn objection(&self, node: &NodeInfo) -> Option<JoinReply> {
         let image = self.metadata().image;
         let node_id = node.node.node_id;

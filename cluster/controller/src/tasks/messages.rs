@@ -78,8 +78,8 @@ pub(super) struct LeaseRevocation {
 /// The reply to `NodeLease`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseReply {
-    /// The responder's metadata version, or `u64::MAX` if the caller's lease is revoked. A renewal counts only once the
-    /// caller has reached this version.
+    /// The responder's metadata version. The requesting node may count this reply as a renewal of its lease only once
+    /// its own metadata has reached this version. To refuse the renewal, the responder sends `u64::MAX`.
     pub(super) version: u64,
     /// If the request revoked a node's lease, how much longer the responder's last renewal of that lease stays valid.
     /// The controller waits for the lease to expire before it fences the node.

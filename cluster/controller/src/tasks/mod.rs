@@ -108,7 +108,8 @@ pub struct Controller {
     renewals: Mutex<LeaseRenewals>,
     grants: Mutex<LeaseGrants>,
     hash: Mutex<MetadataHash>,
-    /// This node's health report, which is sent with heartbeats; `None` until its broker has started.
+    /// This node's health report, which is sent with its heartbeats to the controller; `None` until its broker has
+    /// started.
     own_report: watch::Sender<Option<NodeReport>>,
     /// The latest health report of each node.
     reports: Mutex<BTreeMap<NodeId, ReceivedReport>>,

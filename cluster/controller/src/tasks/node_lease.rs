@@ -162,9 +162,8 @@ impl Controller {
         program(node) == program(self.identity().node_id)
     }
 
-    /// Revokes a node's lease at all voters, and waits for it to expire. The node then serves no reads, even if it
-    /// never learns that it was fenced. The wait is short for an unresponsive node, which has not been renewing its
-    /// lease.
+    /// Revokes a node's lease (its permission to serve clients) at all voters, and waits for the lease to expire. The
+    /// node then serves no reads, even if it never learns that it was fenced.
     pub(super) async fn end_lease(&self, node: NodeId, since: u64) {
         let lease = lease_time(&self.metadata().image);
         let revocation = LeaseRevocation { node, since };

@@ -45,8 +45,8 @@ pub(super) struct LeaseRenewals {
 }
 
 impl LeaseRenewals {
-    /// Updates the set of other members. An online member that has not replied for `timeout` counts as unreachable
-    /// until it replies.
+    /// Updates the list of quorum members that this node asks to renew its lease. An online member that has not replied
+    /// for `timeout` is marked as unreachable.
     pub(super) fn track(
         &mut self,
         members: &[NodeIdentity],
@@ -71,8 +71,9 @@ impl LeaseRenewals {
         }
     }
 
-    /// Records a member's reply. `response` is `None` if the member rejected the request. `differs` is known only if
-    /// both nodes had hashed the same metadata version.
+    /// Records a quorum member's reply to a lease renewal request. `response` is `None` if the member rejected the
+    /// request. `differs` tells whether the two nodes' metadata hashes differ, and is `None` if they could not be
+    /// compared.
     pub(super) fn add(&mut self, from: NodeIdentity, response: Option<Answer>, differs: Option<bool>, now: Instant) {
         let Some(member) = self.members.get_mut(&from.node_id).filter(|member| member.identity == from) else { return };
         member.silent_since = now;

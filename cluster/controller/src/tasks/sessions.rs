@@ -34,7 +34,8 @@ struct MetadataLag {
 pub(super) struct NodeSessions {
     sessions: BTreeMap<NodeId, NodeSession>,
     checked_at: Instant,
-    /// The previous controller, whose first session gets a shorter timeout. Cleared once that session exists.
+    /// The node that was the controller before this one. Its first heartbeat timeout is shorter, because it was already
+    /// unresponsive during the election.
     previous: Option<NodeId>,
 }
 
@@ -53,9 +54,11 @@ impl NodeSessions {
         }
     }
 
-    /// Updates the tracked nodes, each given with the metadata version of its last state change. Call this at short
-    /// intervals: if half of `timeout` has passed since the last call, the controller is assumed to have been paused
-    /// and to have missed heartbeats, so all sessions restart.
+    /// Updates the list of nodes from which the controller expects heartbeats. Each comes with the metadata version at
+    /// which it was last registered, fenced or unfenced.
+    ///
+    /// Call this frequently. After a gap of half of `timeout`, all sessions restart, because the controller may have
+    /// been paused and missed heartbeats.
     pub(super) fn track(&mut self, nodes: impl IntoIterator<Item = (NodeId, u64)>, timeout: Duration, now: Instant) {
         let mut known = std::mem::take(&mut self.sessions);
         if now > self.checked_at + timeout / 2 {
@@ -83,8 +86,10 @@ impl NodeSessions {
         silent > 0 && 2 * silent >= voters.len()
     }
 
-    /// The nodes that have sent the controller no heartbeat for `timeout`, or have not applied a metadata change within
-    /// `STALE_SESSIONS` times `timeout`. Each comes with the metadata version of its last state change.
+    /// The nodes that the controller should fence. A node is listed if it has sent no heartbeat for `timeout`. It is
+    /// also listed if a metadata change has taken it more than `STALE_SESSIONS` times `timeout` to apply.
+    ///
+    /// The `u64` is the metadata version at which the node was last registered, fenced or unfenced.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stale = move |session: &NodeSession| {
             session.behind.is_some_and(|behind| now > behind.since + STALE_SESSIONS * timeout)

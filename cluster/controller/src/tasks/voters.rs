@@ -12,10 +12,9 @@ pub(super) struct VoterCandidate<'a> {
     pub(super) rack: Option<&'a str>,
 }
 
-/// The voters that the quorum should have next. `size` is `controller.quorum.size`.
+/// Chooses the next set of voters, aiming for `size` (`controller.quorum.size`) and an odd count.
 ///
-/// Voters are removed only if there are more than `size`; a voter that is down is not replaced automatically. The count
-/// is even only after a voter was removed for replacement, until a learner can take its place.
+/// Voters are removed only if there are more than `size`. A voter that is down is not replaced automatically.
 pub(super) fn next_voters(
     voters: &BTreeSet<NodeId>,
     leader: NodeId,

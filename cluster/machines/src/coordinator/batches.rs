@@ -10,8 +10,7 @@ use super::machine::{BatchKind, CallBatch, StateMachine};
 /// of any single client request fit, so after a crash the log contains either all of them or none.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 
-/// Encodes the records that a batch of coordinator calls has produced, in order, into as few record batches as
-/// possible.
+/// Encodes the log records that a coordinator has produced, in order, into as few record batches as possible.
 pub fn encode<M: StateMachine>(batch: &CallBatch<M::Record>, limits: &Limits) -> Result<Vec<RecordBatch>, Error> {
     let mut batches = Vec::new();
     let mut rest = batch.records.as_slice();
@@ -47,9 +46,10 @@ pub fn encode<M: StateMachine>(batch: &CallBatch<M::Record>, limits: &Limits) ->
     Ok(batches)
 }
 
-/// Applies a stored batch to `machine`. `is_stable` means that the batch is below the last stable offset and was not
-/// aborted. The machine must not wait for such a batch's transaction marker, because compaction can remove the marker
-/// during the replay.
+/// Applies one record batch from the coordinator's log to `machine`.
+///
+/// `is_stable` means that the batch is below the last stable offset and was not aborted. Such a batch is treated as
+/// committed immediately, because compaction may remove its commit marker during the replay.
 pub fn replay<M: StateMachine>(machine: &mut M, batch: &StoredBatch, is_stable: bool) -> Result<(), Error> {
     let is_committed = is_stable && batch.header.is_transactional() && !batch.header.is_control();
     let header = if is_committed { batch.without_transaction().header } else { batch.header };

@@ -24,14 +24,15 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     const TOPIC: InternalTopic;
     /// The name of the coordinator's request queue. It appears in [`Error::Overloaded`] when that queue is full.
     const QUEUE: &'static str;
-    /// Whether [`StateMachine::begin`] needs metadata at least as recent as any that an earlier coordinator has seen.
+    /// Whether the node must catch up with the cluster metadata before [`StateMachine::begin`]. This keeps a new
+    /// coordinator from acting on older metadata than its predecessor saw.
     const NEEDS_CURRENT_METADATA: bool = false;
 
     type Call: Clone + Message + Send + Sync;
     type Reply: Message + Send;
     type Record: Send + Sync;
-    /// Work that the machine requests outside its own partition, such as writing transaction markers. The machine
-    /// receives the result as a call.
+    /// Work that the state machine needs done outside its own partition, such as writing transaction markers. The
+    /// result comes back to it as a request.
     type Effect;
 
     /// Creates the empty machine for a partition that this node leads in the given leader epoch. The log is replayed
@@ -43,8 +44,8 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     /// Encodes a record as its key and value. A value of `None` is a tombstone.
     fn encode(record: &Self::Record) -> (Vec<u8>, Option<Vec<u8>>);
 
-    /// The approximate size of a record, for record types that can be large. The coordinator stops adding calls to one
-    /// write when the sum of these sizes reaches its limit.
+    /// The approximate size of a log record in bytes, or 0 for record types that are always small. The coordinator uses
+    /// it to limit the size of one log write.
     fn large_bytes(_record: &Self::Record) -> usize {
         0
     }
@@ -65,24 +66,24 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     /// aborted records and passes committed records as non-transactional.
     fn replay(&mut self, batch: &BatchHeader, record: &Record<'_>) -> Result<(), WireError>;
 
-    /// Called when the replay is complete, before the first call.
+    /// Called after the log has been replayed, before the first request is handled.
     fn begin(&mut self, _image: Arc<MetadataImage>, _batch: &mut CallBatch<Self::Record>) {}
 
     /// Called when the cluster metadata has changed.
     fn refresh(&mut self, _image: Arc<MetadataImage>, _batch: &mut CallBatch<Self::Record>) {}
 
-    /// Whether the machine has no state that a metadata change affects, so that the refresh can wait until the next
-    /// call.
+    /// Whether the state machine holds nothing that a metadata change could affect. If so, it need not be told of new
+    /// metadata until its next request.
     fn is_empty(&self) -> bool {
         false
     }
 
-    /// Handles a call. The reply or error is sent only after the records of all calls processed with it have been
-    /// written and acknowledged.
+    /// Handles one request to the coordinator, and adds the resulting log records to `batch`. The reply or error is
+    /// sent only after all of the batch's records have been written and acknowledged.
     fn answer(&mut self, call: Self::Call, batch: &mut CallBatch<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
 
-    /// Returns the work outside this partition that the last batch of calls has requested. The work starts once the
-    /// batch's records are acknowledged, and is cancelled when the machine stops.
+    /// Returns the follow-up work that the latest requests have caused, such as sending transaction markers. The work
+    /// starts once their log records are acknowledged, and is cancelled if the coordinator stops.
     fn take_effects(&mut self) -> Vec<Self::Effect> {
         Vec::new()
     }
@@ -90,7 +91,7 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     /// Whether the call is idempotent: a retry has the same result as the first attempt.
     fn is_repeatable(call: &Self::Call) -> bool;
 
-    /// Handles expired timeouts. Runs after each batch of calls, but is skipped while more calls are waiting.
+    /// Handles expired timeouts. Runs after each batch of requests, unless more requests are waiting.
     fn expire(&mut self, _batch: &mut CallBatch<Self::Record>) {}
 
     /// Called after the coordinator has handled a batch of calls, before their records are written to the log.
@@ -125,8 +126,8 @@ pub struct InternalTopic {
     pub config: &'static [(&'static str, &'static str)],
 }
 
-/// The context of the calls that a coordinator processes together: the current time, and the records that the calls
-/// have produced. The records are written in one append.
+/// The context shared by the requests that a coordinator processes together: the current time, and the log records that
+/// they have produced. The records are written in one append.
 #[derive(Debug)]
 pub struct CallBatch<R> {
     pub now: Instant,
@@ -158,8 +159,8 @@ impl<R> CallBatch<R> {
     }
 }
 
-/// A coordinator's reply, and when to send it. A reply always waits until the records of the calls that were processed
-/// with it are written and acknowledged.
+/// A coordinator's reply to a request, and when to send it. No reply is sent before the state changes made so far have
+/// been written to the log and acknowledged.
 #[derive(Debug)]
 pub enum Answer<R> {
     Now(R),

@@ -9,8 +9,8 @@ use tidegate_model::verification::{KafkaProducer, VerificationGuard, Verificatio
 use tidegate_types::producer_id::sequence_after;
 use tidegate_types::{GroupId, LeaderEpoch, Offset, ProducerEpoch, ProducerSequence, Timestamp};
 
-/// The number of producers at which the map of fenced epochs is rotated, to bound its memory. A producer's late writes
-/// are still rejected until about this many other producers have ended a transaction.
+/// Bounds the memory used to remember producers' fenced epochs. After a producer ends a transaction, its late writes
+/// are rejected at least until about this many other producers have ended one.
 const EPOCHS_MAX: usize = 14_000;
 
 /// A transaction that has records in the log but no commit or abort marker yet.
@@ -47,8 +47,8 @@ impl Producers {
         Self { older_epochs: known.into_iter().map(|it| (it.id, it.epoch)).collect(), ..Self::default() }
     }
 
-    /// Detects retries within a transaction, whose write requests (steps) are numbered. Returns false if request
-    /// `number` has already been written.
+    /// Whether a transactional write is new, rather than a retry of one that is already in the log. A transaction
+    /// numbers its write requests consecutively, and `number` is this request's number.
     ///
     /// # Errors
     /// The transaction has ended, or the producer has another open transaction.
@@ -63,8 +63,8 @@ impl Producers {
         }
     }
 
-    /// Returns the verification guard for a Kafka producer. Guards do not survive a leader change, because every leader
-    /// epoch has its own state machine.
+    /// Returns a Kafka producer's verification guard (KIP-890), which it needs for transactional writes to this
+    /// partition. A leader change invalidates the guard.
     pub fn guard(&mut self, client: &KafkaProducer) -> VerificationGuard {
         self.guards.take(client, LeaderEpoch::ZERO)
     }
@@ -79,7 +79,8 @@ impl Producers {
         if is_free && guard.is_valid() { Ok(()) } else { Err(TransactionError::Conflict) }
     }
 
-    /// Revokes a producer's verification guards, and returns the first offset of its open transaction.
+    /// Blocks a producer's further transactional writes by revoking its verification guards (KIP-890). Returns the
+    /// first offset of its open transaction, if any.
     ///
     /// # Errors
     /// The transaction's first batch has not been acknowledged yet.
@@ -89,8 +90,8 @@ impl Producers {
         open.map(|open| open.first_offset.ok_or(TransactionError::Conflict)).transpose()
     }
 
-    /// Reserves sequence numbers for the `count` records that a transaction writes in its request `number`, and tracks
-    /// the transaction as open. Returns the producer id, epoch and sequence of the first record.
+    /// Notes that a transaction writes `count` records, and reserves their sequence numbers. `number` is the position
+    /// of this write request within the transaction. Returns the producer id, epoch and sequence of the first record.
     pub(crate) fn note_records(
         &mut self,
         producer: ProducerEpoch,

@@ -33,8 +33,8 @@ impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
         self.by_owner.iter().map(|(owner, used)| (owner.as_ref(), *used))
     }
 
-    /// The limit for an owner that currently uses `used`. If `is_shared` is false, no per-user limit applies and the
-    /// owner may use all free capacity.
+    /// The most that a user may hold, given that it holds `used` now. If `is_shared` is true, part of the free capacity
+    /// is kept for other users. If it is false, this user may take all of it.
     pub fn limit(&self, used: usize, is_shared: bool) -> usize {
         let free = SIZE.saturating_sub(self.total);
         if is_shared { user_limit(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }

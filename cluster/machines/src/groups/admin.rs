@@ -171,9 +171,8 @@ impl GroupCoordinator {
         })
     }
 
-    /// Returns the extra commits needed when a group first commits in a topic: offset 0 for every partition that
-    /// `commits` omits and that has no offset pending in a transaction, so that the group has an offset in all of the
-    /// topic's partitions.
+    /// Returns commits of offset 0 for the partitions that a group's first commit in a topic leaves out, so that the
+    /// group gets an offset in every partition. Skips partitions for which an open transaction has written an offset.
     pub(super) fn left_out(&self, id: &GroupId, commits: &[(TopicId, OffsetCommit)]) -> Vec<(TopicId, OffsetCommit)> {
         let group = self.groups.get(id);
         let mut new_topics: BTreeMap<_, _> =

@@ -65,10 +65,11 @@ struct MemberSession {
     /// When to record in the log that the member is idle (not processing records). Cancelled if the member receives
     /// records before then.
     idle_at: Option<Instant>,
-    /// The running rebalance timeout of a Kafka client that must act on a rebalance: the version of the member's
-    /// assignment when the timeout started, and the deadline.
+    /// The deadline by which a Kafka client must respond to a rebalance, with the version of its assignment when that
+    /// deadline was set.
     rebalance: Option<(MemberEpoch, Instant)>,
-    /// The sequence number of the member's last call.
+    /// The number that the coordinator gave to the member's latest heartbeat or poll. Later requests get higher
+    /// numbers.
     call: u64,
     /// Whether the member was loaded from the log and has not contacted this coordinator yet.
     is_inherited: bool,
@@ -188,9 +189,11 @@ impl GroupCoordinator {
         self.next_check.into_iter().chain(self.next_barrier_check).chain(self.next_cleaning).min()
     }
 
-    /// Adds a member or, if `presented` is set, changes an existing member's subscription. In topics that are new to
-    /// the group, reading starts at `starts`. These offsets are committed immediately, so that records written before
-    /// the first poll are not skipped.
+    /// Adds a member to a group. If `presented` (the member's epoch) is set, changes an existing member's subscription
+    /// instead.
+    ///
+    /// `starts` has the start offsets for topics that are new to the group. They are committed immediately, so that
+    /// records written before the first poll are not skipped.
     ///
     /// # Errors
     /// See [`GroupChange::join`] and [`GroupChange::resubscribe`].
@@ -304,8 +307,10 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Returns a receiver that is notified of assignment changes since the member's last call. Returns `None` if the
-    /// member's current session has not seen the call with this number.
+    /// Returns a channel that signals when the member's assignment changes, so that a long poll can end early.
+    ///
+    /// The coordinator numbers a member's heartbeats and polls, and `call` is the number of the one that is waiting.
+    /// Returns `None` if the member has no session, or if its session has not reached that number.
     pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
         self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())
     }
@@ -315,7 +320,7 @@ impl GroupCoordinator {
         self.names.get(&topic)
     }
 
-    /// Restarts the member's timer with the given timeout.
+    /// Sets the deadline for a member's next heartbeat or poll. A member that misses it is removed from the group.
     fn set_timeout(&mut self, batch: &mut CallBatch, group: &GroupId, member: &MemberId, timeout: MemberTimeout) {
         let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else {
             return;
@@ -364,8 +369,8 @@ impl GroupCoordinator {
         is_known
     }
 
-    /// Allows a member to join even though an active member has the same instance id. The active member is marked as
-    /// away, so the next join replaces it.
+    /// Lets a joining static member replace an active member that has the same instance id. The active member is marked
+    /// as having left temporarily, so that the join that follows inherits its partitions.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].
@@ -521,8 +526,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Writes a member's idle flag. No partition moves, so this bypasses [`GroupCoordinator::change`], which would
-    /// visit every member of the group.
+    /// Records in the log whether a member is idle (not processing records).
     fn set_idle(&mut self, batch: &mut CallBatch, id: &GroupId, member: &MemberId, is_idle: bool) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else {

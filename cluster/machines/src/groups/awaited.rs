@@ -16,7 +16,7 @@ use super::state::{AwaitedTopic, AwaitedTopics, GroupRecord};
 const AWAITED_MAX: usize = 256;
 
 impl AwaitedTopic {
-    /// Returns a predicate that tests whether a topic name matches.
+    /// Returns a predicate that tests whether a topic has this name, or matches this pattern.
     pub(super) fn matcher(&self) -> impl Fn(&TopicName) -> bool {
         let regex = if let Self::Pattern(pattern) = self { compile(pattern).ok() } else { None };
         move |name| match &regex {
@@ -50,8 +50,8 @@ impl GroupChange<'_> {
         self.set_awaited(by_value.into_iter().rev().take(AWAITED_MAX).collect());
     }
 
-    /// Commits offset 0 in partition 0 of every `new` topic whose creation the group was waiting for.
-    /// [`GroupChange::complete_topics`] adds the offsets of the other partitions.
+    /// Makes the group read newly created topics from the start, if it had subscribed to them before they existed.
+    /// Commits offset 0 in partition 0 of each; [`GroupChange::complete_topics`] then covers the other partitions.
     pub(super) fn begin_awaited(&mut self, new: &[&Topic], wall: Timestamp) {
         if new.is_empty() {
             return;

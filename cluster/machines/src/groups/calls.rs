@@ -24,7 +24,7 @@ use super::owners::Addition;
 use super::state::GroupSubscription;
 use super::transactions::TransactionalOffsets;
 
-/// A call to the coordinator of one partition of `__consumer_offsets`.
+/// A request to the group coordinator of one partition of `__consumer_offsets`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupCall {
@@ -52,8 +52,8 @@ pub enum GroupCall {
         progress: Progress,
         wait: Duration,
     },
-    /// Waits up to `wait` for the member's assignment to change. `call` is the number of the member's last heartbeat or
-    /// poll; a change since that request ends the wait.
+    /// A long poll that waits up to `wait` for the member's assignment to change. `call` is the number that the
+    /// coordinator gave to the member's latest heartbeat or poll. Any change since that request ends the wait.
     News {
         group: GroupId,
         member: MemberId,
@@ -131,8 +131,8 @@ pub enum GroupCall {
 pub struct Progress {
     pub presented: MemberEpoch,
     pub acknowledged: Vec<Position>,
-    /// The offsets and leader epochs of the partitions that the positions refer to. The caller supplies them because a
-    /// coordinator never calls another node.
+    /// The offset ranges and leader epochs of the member's partitions, used to detect log truncation. They are sent
+    /// with the request because the coordinator does not contact partition leaders.
     pub logs: LogStates,
 }
 
@@ -145,8 +145,8 @@ pub enum GroupReply {
     Member(Box<MemberState>),
     /// Whether the member existed.
     Left(bool),
-    /// Whether the marker ended an open transaction. If false, the marker was not written to the log, so the reply may
-    /// come from a coordinator that has already been replaced.
+    /// Whether the commit or abort marker ended an open transaction. If false, nothing was written to the log, so this
+    /// reply does not prove that the node is still the coordinator.
     TransactionEnded(bool),
     /// The producer's verification guards were revoked. Contains the first offset of its open transaction, if any.
     GuardsRevoked(Option<Offset>),
@@ -168,7 +168,8 @@ pub enum GroupReply {
 }
 
 impl GroupCoordinator {
-    /// Handles a call without waiting, even if it is the long poll [`GroupCall::News`].
+    /// Dispatches a request to its handler, and returns the reply immediately. Any waiting for a long poll is left to
+    /// the caller.
     pub(super) fn decide(&mut self, batch: &mut CallBatch, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),

@@ -15,8 +15,8 @@ use super::membership::MemberEpoch;
 use super::state::CommittedOffset;
 
 const VERSION: u8 = 1;
-/// The version byte of a cursor that also stores, for each partition, the offset below which the reader needs no
-/// tombstones.
+/// The format version of a cursor that includes each partition's tombstone horizon. Compaction can remove tombstones
+/// below that offset without this reader missing a deletion.
 const VERSION_WITH_HORIZONS: u8 = 3;
 /// The version byte of a cursor that also stores the member's start offsets in newly assigned partitions.
 const VERSION_WITH_ORIGINS: u8 = 5;
@@ -27,8 +27,8 @@ pub struct CursorPosition {
     pub next_offset: Offset,
     /// The leader epoch in which the offset was read.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The offset below which the reader needs no tombstones; see [`LogPosition::tombstone_horizon`]. It is stored only
-    /// in cursors, not in committed offsets.
+    /// Compaction can remove tombstones below this offset without this reader missing a deletion; see
+    /// [`LogPosition::tombstone_horizon`]. The value is not stored with committed offsets.
     #[serde(skip)]
     pub tombstone_horizon: Offset,
 }
@@ -50,9 +50,9 @@ impl From<&CommittedOffset> for CursorPosition {
 pub struct GroupCursor {
     pub presented: MemberEpoch,
     pub positions: BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
-    /// The offsets at which the member started to read the partitions that it received in this poll. A transaction that
-    /// commits this cursor uses them as the expected offsets of its conditional commit, because the previous cursor has
-    /// no position in these partitions.
+    /// The offset at which the member started to read each partition that was newly assigned in this poll. A
+    /// transaction that commits this cursor checks the group's committed offsets against these, to detect that another
+    /// consumer has committed in the meantime.
     pub origins: BTreeMap<(TopicId, PartitionIndex), Offset>,
 }
 
@@ -79,8 +79,9 @@ impl GroupCursor {
         Some(self.presented.revocation).filter(|revocation| *revocation != 0)
     }
 
-    /// Whether acknowledging this cursor also acknowledges `other`. That is the case if this cursor is not behind
-    /// `other` in any partition and confirms the same revocation.
+    /// Whether committing this cursor makes it unnecessary to commit `other`. This cursor must be at least as far in
+    /// every partition. If the member was asked to give up partitions, both cursors must also confirm the same such
+    /// request.
     pub fn covers(&self, other: &Self) -> bool {
         let is_reached = |(key, at): (_, &CursorPosition)| match self.positions.get(key) {
             Some(own) => own.next_offset >= at.next_offset,

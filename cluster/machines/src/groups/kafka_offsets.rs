@@ -44,7 +44,8 @@ pub enum OffsetsCall {
         member: KafkaMember,
         partitions: Option<Vec<TopicPartition>>,
     },
-    /// Deletes the offsets of these partitions. Returns `InUse` with those skipped because a member reads their topic.
+    /// Deletes the group's offsets in these partitions. A partition is skipped if a member reads its topic, and the
+    /// `InUse` reply lists the skipped ones.
     Delete(Vec<PartitionRef>),
 }
 

@@ -121,8 +121,8 @@ impl StateMachine for GroupCoordinator {
         self.decide(batch, call).map(Answer::Now)
     }
 
-    /// Sends the replies to waiting `JoinGroup` and `SyncGroup` requests. Groups have no other effects, so no task is
-    /// needed.
+    /// Sends the replies to waiting `JoinGroup` and `SyncGroup` requests. Always returns an empty list, because a group
+    /// coordinator starts no background work.
     fn take_effects(&mut self) -> Vec<Self::Effect> {
         self.waiting.send();
         Vec::new()

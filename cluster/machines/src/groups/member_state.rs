@@ -33,15 +33,15 @@ pub struct OwnedPartition {
     pub committed: Option<CursorPosition>,
 }
 
-/// The reply to a member's call.
+/// The coordinator's reply to an HTTP member's join, heartbeat or poll.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MemberState {
     pub presented: MemberEpoch,
     pub owned: Vec<OwnedPartition>,
     /// The acknowledged positions that were refused, because the member no longer has their partitions.
     pub rejected: Vec<Position>,
-    /// Notified when the member must call again, because it has a partition to give up or can receive one. `None` if
-    /// the reply was sent to another node.
+    /// Notified when the member must give up a partition or can receive one, so that its long poll can end early.
+    /// `None` if the reply was sent to another node.
     #[serde(skip)]
     pub news: Option<watch::Receiver<()>>,
     /// The sequence number of the member's request. After sending the response, the node passes it to
@@ -49,12 +49,12 @@ pub struct MemberState {
     /// member's next request.
     pub call: u64,
     pub subscription: GroupSubscription,
-    /// The time until the coordinator marks the member as idle (not processing records) in its log; zero if no such
-    /// write is scheduled. After a failover, an idle member gets only its session timeout.
+    /// The time until the coordinator records in its log that the member is not processing records; zero if no such
+    /// write is scheduled. After a failover, the new coordinator uses that record to choose the member's timeout.
     pub idle_in: Duration,
 }
 
-/// The timeout within which a member must make its next call.
+/// The timeout within which a member must send its next heartbeat or poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberTimeout {

@@ -26,8 +26,7 @@ use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 pub struct MemberEpoch {
     /// The member epoch that the client last received.
     pub epoch: i32,
-    /// The last revocation that the member has completed, meaning that it no longer reads the revoked partitions. 0 if
-    /// there was none.
+    /// The id of the last request to give up partitions that the member has completed; 0 if there was none.
     pub revocation: i32,
 }
 
@@ -128,8 +127,8 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Removes a member. The other members receive its partitions on their next call. Returns whether the member
-    /// existed.
+    /// Removes a member. The other members receive its partitions with their next heartbeat or poll. Returns whether
+    /// the member existed.
     pub(crate) fn leave(&mut self, member: &MemberId, image: &MetadataImage) -> bool {
         if !self.group.subscriptions.contains_key(member) {
             return false;
@@ -149,8 +148,8 @@ impl GroupChange<'_> {
         true
     }
 
-    /// If another member has the instance id in `subscription`, marks that member as away so that `member` can replace
-    /// it.
+    /// Lets `member` replace another static member that has the same instance id, by marking the other member as having
+    /// left temporarily.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].

@@ -17,8 +17,8 @@ use super::membership::GroupChange;
 use super::state::{AwaitedTopic, CommittedOffset, GroupRecord};
 
 impl GroupCoordinator {
-    /// The topics in which the group's position is already determined: topics in which it has offsets, and topics that
-    /// were created while it had no members, which it reads from the beginning.
+    /// The topics for which a joining member need not choose start offsets. These are the topics in which the group has
+    /// offsets, and those that it reads from the beginning because they were created while it was empty.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
         // A group restored from a backup has never had a member here, so it is unknown which of the restored topics
@@ -44,8 +44,9 @@ impl GroupCoordinator {
 }
 
 impl GroupChange<'_> {
-    /// Updates the offsets to match the topics that the members read: stores missing start offsets for HTTP members,
-    /// and starts the retention time of offsets in topics that nobody reads. Does nothing in an empty group.
+    /// Updates a group's offsets after the topics that its members read have changed. New topics of HTTP members get
+    /// start offsets. In topics that nobody reads any more, the offsets' retention time starts. Does nothing in an
+    /// empty group.
     pub(super) fn follow_members(&mut self, image: &MetadataImage, wall: Timestamp) {
         // Without members, it is unknown which topics the group will read.
         if self.group.member_count() == 0 {

@@ -11,7 +11,7 @@ use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 use super::all_groups::{CallBatch, GroupCoordinator};
 use super::state::{GROUP_BYTES, Group, GroupRecord, GroupSubscription, offset_bytes};
 
-/// The data that a call would add to a group.
+/// The member and the offsets that a request would add to a group, for checking the memory limit.
 #[derive(Debug)]
 pub(super) struct Addition<'c> {
     /// The calling user; `None` if the cluster has no accounts.
@@ -22,8 +22,8 @@ pub(super) struct Addition<'c> {
 }
 
 impl Addition<'_> {
-    /// An upper bound on the bytes that this request adds to the group, minus the entries that it replaces. For a
-    /// transactional commit, `pending_for` is the producer id, and only that producer's pending offsets are replaced.
+    /// Estimates how many bytes of memory this request adds to the group. An entry that replaces an existing one counts
+    /// only by how much larger it is. `pending_for` is the producer id if the offsets are committed in a transaction.
     pub(super) fn growth(&self, group: &Group, pending_for: Option<i64>) -> Growth {
         let mut more = 0;
         if let Some((member, subscription)) = self.member {
@@ -44,7 +44,7 @@ impl Addition<'_> {
     }
 }
 
-/// How much a call would add to a group's size.
+/// How much memory a request would add to a group.
 #[derive(Debug)]
 pub(super) struct Growth {
     pub(super) caller: Option<Principal>,
@@ -53,11 +53,9 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Whether the calling user becomes the group's owner: it does if it creates the group, or joins a group that has
-    /// no owner or no members.
-    ///
-    /// An offset commit never changes an existing group's owner. The owner is stored in the group's epoch record, and
-    /// rewriting that record would lose the time at which the last member left.
+    /// Whether the calling user becomes the group's owner, against whose memory limit the group counts. A user becomes
+    /// the owner by creating the group, or by joining it while it has no owner or no members. Committing offsets to an
+    /// existing group never changes its owner.
     fn takes_over(&self, group: &Group) -> bool {
         let is_free = group.principal.is_none() || group.member_count() == 0;
         self.caller.is_some() && (group.is_deleted() || (self.is_join && is_free))
@@ -80,7 +78,8 @@ impl GroupCoordinator {
         self.with_growth(batch, id, &growth, store)
     }
 
-    /// Like [`GroupCoordinator::with_room`], for a caller that has already computed the growth.
+    /// Runs an operation on a group if the memory that it adds fits within the limit of the user that owns the group.
+    /// Unlike [`GroupCoordinator::with_room`], takes a size that is already computed.
     pub(super) fn with_growth<T>(
         &mut self,
         batch: &mut CallBatch,

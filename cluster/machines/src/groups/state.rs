@@ -132,13 +132,14 @@ pub struct CommittedOffset {
     pub metadata: String,
     /// When the offset was committed.
     pub committed_at: Timestamp,
-    /// The id of the topic. A topic that was created again under the same name has no offsets.
+    /// The topic's id at the time of the commit. It keeps the offset from applying to a later topic with the same name.
     pub topic_id: TopicId,
     /// When the coordinator noticed that the group has members but none of them reads the topic. The offset's retention
     /// time counts from this moment.
     #[serde(skip)]
     pub(crate) dropped_at: Option<Timestamp>,
-    /// The exact value that a Kafka client committed. `next_offset` is the nearest valid offset.
+    /// The exact value that a Kafka client committed, which may be invalid as an offset (negative, for example).
+    /// `next_offset` holds the nearest valid offset.
     #[serde(skip)]
     pub(crate) kafka_offset: Option<i64>,
 }
@@ -230,7 +231,8 @@ pub(crate) struct Group {
     pub(super) epoch_at: Timestamp,
     /// The user that owns the group.
     pub(super) principal: Option<Principal>,
-    /// The estimated memory of the members, offsets and topics whose creation the group is waiting for.
+    /// The estimated memory, in bytes, of the group's members, its offsets, and its list of topics that do not exist
+    /// yet.
     entry_bytes: usize,
     /// The number of partitions in `targets`.
     targeted: usize,
@@ -328,8 +330,9 @@ impl Group {
         self.put_pending(key, all);
     }
 
-    /// Commits or discards a transaction's pending offsets. Returns whether they may have been blocking other work:
-    /// assigning a partition, or storing the start offsets of a new topic.
+    /// Commits or discards the offsets that a transaction has written. Returns true if one of their partitions is
+    /// unassigned or had no committed offset. The coordinator may then have to assign it or store a start offset, which
+    /// it postpones while a transaction is open.
     pub(super) fn apply_marker(&mut self, producer_id: i64, outcome: Outcome) -> bool {
         let own = self.pending.iter().filter_map(|(key, all)| {
             let place = all.iter().position(|pending| pending.producer_id == producer_id)?;
@@ -359,8 +362,8 @@ impl Group {
         self.pending.get(&(topic.clone(), partition)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether an open transaction has written an offset for the partition. If so, only an explicit commit by a client
-    /// may write the partition's offset, because any new record would replace the pending one.
+    /// Whether an open transaction has written an offset for the partition. The coordinator must not store a start
+    /// offset for such a partition, because that would overwrite the transaction's offset.
     pub(super) fn is_pending(&self, topic: &TopicName, partition: PartitionIndex) -> bool {
         !self.pending_at(topic, partition).is_empty()
     }
@@ -371,9 +374,9 @@ impl Group {
         from_topic.next().is_some_and(|((name, _), _)| name == topic)
     }
 
-    /// The partitions of `target` that can be given to the member now, because no member owns them. An HTTP member does
-    /// not get a partition with an offset pending in an open transaction, because it would not know where to start.
-    /// Kafka clients instead wait for the transaction marker when they fetch the offset.
+    /// The partitions of `target` that can be given to the member now, because no member owns them. For an HTTP member,
+    /// a partition is held back while an open transaction has written its offset, because the member would not know
+    /// where to start.
     pub(super) fn free(&self, member: &MemberId, target: &Assignment) -> HashSet<(TopicId, PartitionIndex)> {
         let mut free: HashSet<_> = partitions(target).filter(|at| !self.owners.contains_key(at)).collect();
         if !free.is_empty() && self.is_http(member) {

@@ -26,8 +26,8 @@ use super::state::{CommittedOffset, Group, GroupRecord};
 pub struct TransactionalOffsets {
     /// The committing member and its epoch; `None` for a group without members.
     pub member: Option<(MemberId, MemberEpoch)>,
-    /// Whether a conditional commit also succeeds if the committed offset is below the expected offset, instead of
-    /// equal to it.
+    /// Relaxes the check of a conditional commit. If false, the group's committed offset must equal the expected
+    /// offset. If true, it may also be lower.
     pub is_cumulative: bool,
     pub commits: Vec<(TopicId, OffsetCommit)>,
     /// The offsets and leader epochs of the member's partitions, used to detect log truncation.
@@ -123,8 +123,8 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// If the marker's transaction is open, writes the marker and resumes the work that its pending offsets blocked.
-    /// Returns whether the transaction was open.
+    /// Writes a commit or abort marker, and commits or discards the transaction's offsets. Partitions that were held
+    /// back for those offsets can then be assigned. Returns false, and writes nothing, if the transaction is not open.
     pub(super) fn end_transaction(&mut self, batch: &mut CallBatch, marker: Marker) -> bool {
         let Some(open) = self.producers.end(marker) else { return false };
         batch.records.push(LogEntry::Marker { marker, timestamp: open.written_at });

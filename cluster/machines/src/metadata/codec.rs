@@ -5,8 +5,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_model::metadata::version::Versions;
 
-/// The format version of stored metadata values. Only the record that describes the cluster carries the cluster version
-/// instead, so that an older release rejects the metadata once an upgrade has been finalized.
+/// The version byte that precedes a stored metadata value. One record, which describes the cluster itself, has the
+/// cluster version there instead. That keeps an older release from loading the metadata after an upgrade has been
+/// finalized.
 const FIRST_VERSION: u8 = 1;
 /// The highest version that this program reads.
 const VERSION: u8 = Versions::SUPPORTED.max;

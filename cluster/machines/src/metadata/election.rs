@@ -94,8 +94,9 @@ impl Rules<'_> {
         PartitionState { leader_epoch: LeaderEpoch::ZERO, ..partition }
     }
 
-    /// Updates a partition's ISR and leader according to the rules. Returns the kind of election if a new leader was
-    /// elected.
+    /// Updates a partition after nodes have changed state: removes fenced and stopping nodes from the ISR, completes a
+    /// finished reassignment, and chooses the leader. A stopping leader stays if no other in-sync replica is online.
+    /// Returns the kind of election, if there was one.
     pub(super) fn settle(
         &self,
         partition: &mut PartitionState,
@@ -131,8 +132,8 @@ impl Rules<'_> {
         }
     }
 
-    /// Drops outdated information about the replicas' logs (possible data loss, reported log ends), and recomputes the
-    /// election flags.
+    /// Removes the log end reports and data loss warnings that no longer matter for electing this partition's leader.
+    /// Also recomputes `is_under_min_isr` and `is_unconfirmed`.
     fn prune_election_state(&self, partition: &mut PartitionState) {
         let lacking = partition.in_sync_min(self.config).saturating_sub(partition.in_sync.len());
         let PartitionState { election, eligible, replicas, leader, .. } = partition;

@@ -278,9 +278,8 @@ impl From<PartitionRecord> for PartitionState {
     }
 }
 
-/// Parses a topic's configs, falling back to the cluster's defaults. A newer release may have set a value that this
-/// release does not understand. Such a value stays stored, and the config's default is used here, because rejecting it
-/// would make this node's state differ from that of the other nodes.
+/// Parses a topic's configs, falling back to the cluster's defaults. A value that only a newer release understands is
+/// ignored here, but stays stored. Rejecting it would leave this node with different metadata from the other nodes.
 pub(super) fn typed(defaults: &BTreeMap<String, String>, overrides: &BTreeMap<String, String>) -> TopicConfig {
     let understood = defaults.iter().chain(overrides).filter(|(name, value)| topic_config::check(name, value).is_ok());
     let understood: BTreeMap<_, _> = understood.map(|(name, value)| (name.clone(), value.clone())).collect();

@@ -38,7 +38,8 @@ pub enum Call {
     Trimmed,
 }
 
-/// A call to one queue. Unless noted otherwise, it returns the `Reply` variant with the same name.
+/// A request to the coordinator about one queue. Unless noted otherwise, it returns the `Reply` variant with the same
+/// name.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueCall {
@@ -81,24 +82,28 @@ pub enum QueueCall {
         choice: DeadLetterChoice,
     },
     Heartbeat(Heartbeat),
-    /// Sent by the scanner, the task that reads the queue's partitions, to report what it has read and get its next
-    /// plan. The results are ignored unless `generation` is the current plan's version. If there are no results, the
-    /// reply waits until the plan changes or the queue needs records from a `paused` partition.
+    /// Sent by the task that reads the queue's partitions. It reports the records that it has read, and gets a plan of
+    /// the offsets to read next.
+    ///
+    /// `generation` is the version of the plan that the task followed; results from an outdated plan are ignored. A
+    /// request without results is a long poll, which waits until the plan changes or a `paused` partition is needed
+    /// again.
     Scan {
         generation: Option<u64>,
         results: ScanResults,
         paused: Vec<SourceIndex>,
         wait: Duration,
     },
-    /// Reports which records have been copied to the dead-letter topic, and fetches the next ones to copy, starting at
-    /// serial number `from`. The reply waits if there are none.
+    /// Reports which records have been copied to the dead-letter topic, and fetches the next ones to copy. The queue
+    /// numbers these records, and `from` is the lowest number to return. The reply waits if there are none.
     DeadLetter {
         ends: Vec<(u64, End)>,
         reported: Vec<(SourceIndex, Loss)>,
         from: u64,
         wait: Duration,
     },
-    /// Sets or clears the error of a background task. Returns [`Reply::Done`].
+    /// Sets or clears the error that keeps the queue from reading its topics, writing dead letters or calling its
+    /// webhook. Returns [`Reply::Done`].
     Report {
         cause: StallCause,
         detail: Option<String>,
@@ -150,7 +155,8 @@ pub struct AcquireRequest {
     pub per_key: usize,
     pub lease_ms: u32,
     pub isolates_failures: bool,
-    /// If set, the worker receives only records from these partitions, and dead letters that are being delivered again.
+    /// If set, the worker receives records only from these partitions. Dead letters that an operator has sent back for
+    /// redelivery are exempt from this restriction.
     pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
     pub wait: Duration,
 }
@@ -280,7 +286,7 @@ pub struct PlannedSource {
     /// The offset after the last one that the queue has read or skipped; see
     /// [`State::known_end`](tidegate_model::queues::State::known_end).
     pub known_end: Offset,
-    /// The offsets to read next, unless the queue has reached a read-ahead, memory or in-flight limit; see
+    /// The offsets to read next. `None` if nothing is unread, or if the queue cannot hold more records; see
     /// [`Queue::wanted`](tidegate_model::queues::Queue::wanted).
     pub wanted: Option<Range<Offset>>,
 }
@@ -326,7 +332,7 @@ pub struct Description {
     pub members: Vec<ShareMember>,
 }
 
-/// Why a part of a queue's work has stopped.
+/// Why a queue has stopped reading, delivering or dead-lettering records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stall {
     pub cause: StallCause,
@@ -334,11 +340,11 @@ pub struct Stall {
     pub detail: String,
 }
 
-/// The part of a queue's work that has stopped.
+/// The kind of problem that keeps a queue from reading, delivering or dead-lettering records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StallCause {
-    /// The queue has reached one of its limits.
+    /// The queue has reached its limit on memory, on leased records, or on records in flight.
     Limit,
     /// The stored state cannot be read.
     State,

@@ -40,8 +40,8 @@ const DEAD_LETTERS_MAX: usize = 256;
 const KEYS_SHOWN: usize = 10;
 /// The interval between checks for expired records and timed-out members.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// The timeout for a reply that waits only for the coordinator's next log write. It matters only if the coordinator
-/// task has stopped.
+/// A fallback timeout for a reply that is ready and only waits for the coordinator's log write. It expires only if the
+/// coordinator task has stopped.
 const READY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -94,8 +94,8 @@ struct PendingReply {
 }
 
 impl HostedQueue {
-    /// Starts running a queue. `generation` is the first version of its scan plan, and can be any number that no
-    /// earlier coordinator has used.
+    /// Starts running a queue on this coordinator. `generation` is the initial version of the plan that says which
+    /// offsets to read next. It must differ from the versions that earlier coordinators used.
     pub(super) fn new(definition: Arc<QueueDefinition>, queue: Queue, generation: u64, now: Instant) -> Self {
         Self {
             definition,
@@ -117,8 +117,8 @@ impl HostedQueue {
         }
     }
 
-    /// Sets the queue's clock, and returns to the queue the records that were leased to workers that had stopped
-    /// waiting. Each batch of calls must do this before it uses the queue.
+    /// Must be called before each batch of requests to the queue. Sets the queue's clock, and takes back records that
+    /// were leased but never sent because the worker had stopped waiting.
     pub(super) fn prepare(&mut self, now: Now) {
         self.queue.set_time(now);
         for receipt in std::mem::take(&mut self.abandoned) {
@@ -144,7 +144,8 @@ impl HostedQueue {
         records.extend(LogRecord::changes(self.definition.id, &self.queue.take_events()));
     }
 
-    /// Estimates how many of the queue's entries a query visits, for rate limiting. Returns 0 for other calls.
+    /// Estimates the cost of a request that walks through the queue's records, such as a peek or an export, for rate
+    /// limiting. The unit is entries visited. Returns 0 for requests that are not rate limited.
     pub(super) fn visits(&self, call: &QueueCall) -> usize {
         let Counts { ready, blocked, delayed, leased, dead_lettering } = self.queue.state().counts();
         let fifos_and_timers = ready + delayed + leased + dead_lettering;
@@ -158,7 +159,8 @@ impl HostedQueue {
         }
     }
 
-    /// Handles any call except [`QueueCall::Lock`].
+    /// Handles a request to this queue. Transactional acknowledgements ([`QueueCall::Lock`]) must not be passed here,
+    /// because the coordinator handles them itself.
     pub(super) fn answer(&mut self, call: QueueCall, image: &MetadataImage) -> Result<Answer<Reply>, Error> {
         let reply = match call {
             QueueCall::Work { settlements, acquire } => return self.work(&settlements, acquire),
@@ -257,8 +259,10 @@ impl HostedQueue {
         }
     }
 
-    /// Leases records to a waiting worker. If none are available, gives `worker` back to the caller. Waiting retries of
-    /// the same request get the same lease, because it is unknown which attempt the client is still waiting for.
+    /// Leases records to a worker whose receive request is waiting. Returns `worker` if no records are available.
+    ///
+    /// If retries of that request are waiting too, they all get the same records, because the client may be listening
+    /// on any of them.
     fn lease(&mut self, worker: Worker) -> Option<Worker> {
         let request = worker.acquire.request;
         let unserved = self.serve(worker);
@@ -326,8 +330,7 @@ impl HostedQueue {
         Answer::Now(Reply::Scan(Some(plan)))
     }
 
-    /// Lists the offsets to read next in the queue's partitions. A paused queue reads nothing, so that a restore can
-    /// set its positions before any record is finished.
+    /// Lists the offsets to read next in the queue's partitions. A paused queue reads nothing.
     fn plan(&self) -> ScanPlan {
         self.plan_of(self.sources.active.keys().copied(), false)
     }
@@ -477,8 +480,8 @@ impl HostedQueue {
         });
     }
 
-    /// Runs at the end of each batch of calls: leases records to waiting workers, and prepares the replies for waiting
-    /// background tasks.
+    /// Runs at the end of each batch of requests. Leases records to waiting workers, and prepares replies for the tasks
+    /// that read the queue's topics and write its dead letters.
     pub(super) fn finish(&mut self, records: &mut Vec<LogRecord>) {
         self.store(records);
         let mut passed = Vec::new();

@@ -169,8 +169,8 @@ pub(super) struct Checkpoints {
 
 #[derive(Debug)]
 struct Round {
-    /// The log end offset when this round of checkpoints started. The log before it can be deleted once the round is
-    /// complete.
+    /// The log end offset when the coordinator started to write a checkpoint of every queue. Once all of them are
+    /// written, the log before this offset can be deleted.
     from: Offset,
     queues: Vec<QueueId>,
     /// The rest of the checkpoint that is being written.
@@ -190,15 +190,18 @@ impl Checkpoints {
         self.log_bytes += records.iter().map(LogRecord::bytes).sum::<usize>();
     }
 
-    /// Whether checkpoints of the queues are being written or should start. They start when the bytes logged since the
-    /// last round exceed both `LOG_BYTES_MIN` and three times the total size of the latest checkpoints.
+    /// Whether the coordinator should write, or continue writing, checkpoints (full copies of its queues' state). New
+    /// ones are due when the log has grown by three times the size of the previous ones, and by at least
+    /// `LOG_BYTES_MIN`.
     pub(super) fn is_due(&self) -> bool {
         self.round.is_some() || self.log_bytes > LOG_BYTES_MIN.max(3 * self.state_bytes)
     }
 
-    /// Continues writing the queues' checkpoints by appending to `records`, which must already contain all changes so
-    /// far. When all checkpoints are complete, returns the offset below which the log can be deleted once `records` are
-    /// acknowledged.
+    /// Appends the next portion of the queues' checkpoints to `records`, which must already contain all state changes
+    /// so far.
+    ///
+    /// After the last portion, returns the offset below which the log is obsolete. That part may be deleted once
+    /// `records` are acknowledged.
     pub(super) fn go_on<'s>(
         &mut self,
         queues: impl Iterator<Item = QueueId>,

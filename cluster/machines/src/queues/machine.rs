@@ -41,7 +41,7 @@ pub struct QueueCoordinator {
     queues: BTreeMap<QueueId, HostedQueue>,
     /// The queues whose state cannot be read. Their log is kept until they are deleted.
     broken: BTreeMap<QueueId, InvalidEvent>,
-    /// The queues that the current batch of calls has used, and that may therefore have changes to write.
+    /// The queues that the current batch of requests has used, and that may therefore have changes to write.
     touched: BTreeSet<QueueId>,
     producers: Producers,
     checkpoints: Checkpoints,
@@ -189,8 +189,8 @@ impl StateMachine for QueueCoordinator {
         std::mem::take(&mut self.trims)
     }
 
-    /// Whether a call is safe to retry. A seek is not, because a second seek would forget the records finished since
-    /// the first.
+    /// Whether a request is safe to retry. All are, except a seek: repeating it would redeliver the records that were
+    /// acknowledged since the first attempt.
     fn is_repeatable(call: &Call) -> bool {
         !matches!(call, Call::Queue { call, .. } if matches!(**call, QueueCall::Seek { .. }))
     }
@@ -259,7 +259,8 @@ impl QueueCoordinator {
         self.queues.insert(id, HostedQueue::new(Arc::clone(definition), queue, generation, batch.now.into_std()));
     }
 
-    /// Returns a queue, prepared for use in the current call batch.
+    /// Looks up a queue, updates its clock, and notes that it may have changes to write at the end of this batch of
+    /// requests.
     fn touch(&mut self, id: QueueId, batch: &CallBatch) -> Result<&mut HostedQueue, QueueError> {
         let Some(hosted) = self.queues.get_mut(&id) else {
             return Err(self
@@ -285,8 +286,10 @@ impl QueueCoordinator {
         answer
     }
 
-    /// Locks records that a transaction acknowledges. The transactional record is written before the locks, so every
-    /// lock in the log eventually gets a transaction marker, even after a crash.
+    /// Locks the queue records that a transaction acknowledges, until it commits or aborts.
+    ///
+    /// The transaction is first opened in the coordinator's log, and the locks are written afterwards. A crash
+    /// therefore cannot leave a lock that no transaction marker will release.
     fn lock(
         &mut self,
         id: QueueId,

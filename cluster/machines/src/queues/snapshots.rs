@@ -81,8 +81,8 @@ impl Snapshots {
             let source = **known.get(&(&of, has_dead_letters)).ok_or(Error::LeaderUnavailable)?;
             if !sources.active[&source].is_restoring && !queue.rules.is_paused {
                 let detail = format!(
-                    "cannot import a snapshot into a running queue, because the topic '{}' is not being restored; \
-                     pause the queue first with `tidegate queue pause`",
+                    "cannot import the snapshot for the topic '{}' while the queue is running; pause the queue first \
+                     with `tidegate queue pause`",
                     of.topic
                 );
                 return Err(QueueError::Refused(detail).into());

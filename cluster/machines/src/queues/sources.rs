@@ -30,8 +30,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Whether the source partition's records may be scanned and delivered. They may not during a restore, because the
-    /// queue's state for them may still be missing.
+    /// Whether the queue may read and deliver this partition's records. False while the topic is being restored from a
+    /// backup, because the queue may not know yet which records were already acknowledged.
     pub(super) fn is_readable(&self) -> bool {
         self.has_leader && !self.is_restoring
     }

@@ -17,7 +17,7 @@ use tidegate_types::{
 };
 use tokio::time::Instant;
 
-/// A call to the coordinator of one partition of `__transaction_state`.
+/// A request to the transaction coordinator of one partition of `__transaction_state`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Call {
@@ -25,8 +25,8 @@ pub enum Call {
     Begin(Begin),
     /// Returns `Ended` if a request with this idempotency key has been committed, otherwise `Done`.
     FindKey { key: RequestKey },
-    /// Asks for permission to write a step (one request's records) in a transaction. Returns `Granted`, or `Stepped`
-    /// for a retry of the last step.
+    /// Asks for permission to append one client request's records to a transaction. Returns `Granted`. If the request
+    /// is a retry of the last completed one, returns `Stepped` with its earlier results.
     BeginStep { id: TransactionId, access: Access, number: u32, write: Write },
     /// Reports that a step (one request's records) has been written. `written` is `None` if nothing was appended. In a
     /// single-request transaction, this call also commits and returns `Ended`.
@@ -41,7 +41,7 @@ pub enum Call {
     /// Takes over a transactional id, fencing the client that holds it. `follows` must be that client's epoch;
     /// otherwise the reply is `Holder`, which contains the epoch to retry with.
     Claim { name: TransactionalId, owner: Option<Principal>, follows: Option<i64> },
-    /// A call for one of Kafka's clients.
+    /// A transaction request from a Kafka client, such as `InitProducerId` or `EndTxn`.
     Kafka {
         name: TransactionalId,
         call: KafkaCall,
@@ -67,10 +67,10 @@ pub enum Call {
 }
 
 impl Call {
-    /// Returns whether `reply` requires the call to be sent again and, if so, updates the call.
+    /// Returns true if the request must be sent again, after copying a value from `reply` into its `follows` field.
     ///
-    /// A call that fences an earlier producer or transaction must name it in `follows`, and learns that value from the
-    /// first reply. This keeps a delayed duplicate of the call from fencing a newer one.
+    /// Fencing an earlier producer or transaction takes two round trips. The first reply says which one is current, and
+    /// the second request names it in `follows`. A delayed duplicate of the request therefore cannot fence a newer one.
     pub fn prepare_repeat(&mut self, reply: &Reply) -> bool {
         match (self, reply) {
             (Self::Claim { follows, .. }, Reply::Holder { epoch }) => *follows = *epoch,
@@ -82,8 +82,7 @@ impl Call {
     }
 }
 
-/// A call for a Kafka client, which knows its producer id and epoch. Returns `Producer` with the id and epoch to use
-/// next.
+/// A transaction request from a Kafka client. The reply is `Producer`, with the producer id and epoch to use next.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KafkaCall {
@@ -99,8 +98,11 @@ pub enum KafkaCall {
     },
     /// Checks that the open transaction has these partitions.
     Verify { producer: ProducerEpoch, partitions: Vec<PartitionRef> },
-    /// Commits or aborts (`EndTxn`). If the client keeps its epoch across transactions, late writes must be blocked
-    /// first: the reply is `RevokeGuards` until `revoked` reports that this has been done.
+    /// Commits or aborts (`EndTxn`).
+    ///
+    /// If the client keeps its epoch across transactions, the epoch cannot fence its late writes. The coordinator then
+    /// first replies `RevokeGuards`. The caller blocks those writes in the transaction's partitions, and repeats the
+    /// request with `revoked` set.
     End { producer: ProducerEpoch, outcome: Outcome, keeps_epoch: bool, revoked: Option<GuardsRevoked> },
 }
 
@@ -140,8 +142,8 @@ pub enum Reply {
         epoch: i64,
     },
     Producer(ProducerEpoch),
-    /// The caller must revoke the producer's verification guards in these partitions, and repeat the call with the
-    /// result.
+    /// The transaction cannot end until these partitions reject its late writes. The caller must revoke the producer's
+    /// verification guards (KIP-890) in them, and then repeat its `End` request.
     RevokeGuards {
         round: u64,
         partitions: Vec<PartitionRef>,
@@ -153,14 +155,16 @@ pub enum Reply {
     },
     Described(Vec<TransactionDescription>),
     Usage(Vec<OwnerUsage>),
-    /// An earlier request was still in progress. The call has waited for it, and must now be retried.
+    /// This request had to wait for an earlier one that was still in progress. It was not carried out, and must be sent
+    /// again.
     Busy,
     /// The epoch of the client that currently holds the transactional id. To take over the id, the caller must retry
     /// with this value in `follows`.
     Holder {
         epoch: Option<i64>,
     },
-    /// The transactional id's last transaction. The caller must retry `Begin` with this value in `follows`.
+    /// The transaction was not started, because `Begin` must name the transactional id's previous transaction. The
+    /// caller must retry with this id in `follows`.
     LastTransaction {
         id: Option<TransactionId>,
     },
@@ -176,9 +180,9 @@ pub struct Begin {
     pub key: Option<RequestKey>,
     /// The data to write, if the whole transaction consists of this one request.
     pub write: Option<Write>,
-    /// The previous transaction of this transactional id, as far as the caller knows. If it is wrong, a multi-request
-    /// transaction does not start, and the reply contains the value to retry with. This keeps a delayed duplicate from
-    /// fencing a newer transaction.
+    /// The id of this transactional id's previous transaction. A multi-request transaction starts only if this is
+    /// correct, so that a delayed duplicate request cannot abort a newer transaction. If it is wrong, the reply
+    /// contains the id to retry with.
     pub follows: Option<TransactionId>,
 }
 

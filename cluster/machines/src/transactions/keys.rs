@@ -18,8 +18,8 @@ use crate::coordinator::StateLimit;
 pub const WINDOW: Duration = Duration::from_secs(600);
 /// How long an idempotency key is kept: the retry window, plus a margin for clock jumps in the replayed log.
 pub(super) const KEY_LIFETIME: Duration = WINDOW.saturating_add(Duration::from_secs(10));
-/// During a log replay, idempotency keys age by the time between consecutive records, but by at most this much per
-/// record. A longer gap may be a clock jump, which must not expire keys early.
+/// The most that one replayed log record can advance the clock by which idempotency keys expire. A longer gap between
+/// two records' timestamps may be a clock jump, which must not expire keys early.
 const GAP_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of idempotency keys on one coordinator. Each takes about 80 bytes.
 const KEYS_MAX: usize = 1 << 17;
@@ -37,7 +37,8 @@ pub(super) struct Keys {
     last_tick: Option<Instant>,
 }
 
-/// A committed transaction, without its results. The transaction id is split into separate fields to avoid padding.
+/// What is remembered for an idempotency key: the transaction that committed it, without the produce results. The
+/// transaction id is split into separate fields to avoid padding.
 #[derive(Debug, Clone, Copy)]
 struct Commit {
     content: i32,
@@ -57,7 +58,8 @@ struct Expiry {
 }
 
 impl Keys {
-    /// The outcome for an idempotency key, without the results, owner and transactional id.
+    /// Looks up the committed transaction for an idempotency key. The produce results, owner and transactional id are
+    /// not stored here, and are left empty.
     pub(super) fn get(&self, key: i64) -> Option<Ended> {
         let Commit { content, begun_at, producer_id, epoch, is_visible, durability, .. } = *self.commits.get(&key)?;
         let producer = ProducerEpoch { id: producer_id, epoch };

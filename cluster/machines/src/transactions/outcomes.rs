@@ -11,8 +11,9 @@ use super::calls::Ended;
 use super::keys::{Keys, WINDOW};
 use super::state::age;
 
-/// The memory limit for the transaction outcomes that one coordinator remembers for retries. Above it, the oldest
-/// outcomes of the user that has the most are evicted. Their idempotency keys are kept.
+/// The memory limit for the transaction outcomes that one coordinator remembers for retries. Above it, the user with
+/// the most outcomes loses its oldest ones. Retries still create no duplicates, because idempotency keys are stored
+/// separately.
 const BYTES_MAX: usize = 8 << 20;
 /// The estimated memory of an outcome, excluding its results.
 const OUTCOME_BYTES: usize = 320;
@@ -58,9 +59,9 @@ impl Outcomes {
         !id.is_single_request && is_recent && id.begun_at > self.forgotten_until
     }
 
-    /// Called for each replayed record. Notes that the outcomes of transactions that started 10 minutes (`WINDOW`) or
-    /// more before the record may be missing, because compaction may have removed them. It uses the record's timestamp
-    /// because this node's clock may be behind.
+    /// Advances `forgotten_until` during the log replay, to 10 minutes (`WINDOW`) before the replayed record's
+    /// timestamp. Compaction may have removed the outcomes of transactions that started earlier, so they must not be
+    /// presumed aborted.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let window_ms = i64::try_from(WINDOW.as_millis()).unwrap_or(i64::MAX);
         self.note_forgotten(Timestamp::from_millis(written_at.millis().saturating_sub(window_ms)));

@@ -45,8 +45,8 @@ pub(super) struct Producer {
     pub(super) owner: Option<Principal>,
     /// The producer id and epoch of the open transaction, or of the next one.
     pub(super) current: ProducerEpoch,
-    /// Whether batches that the coordinator does not know about may have been written with `current`. If so, the next
-    /// transaction needs a new producer id.
+    /// Whether the next transaction needs a new producer id. Set if partitions may hold batches with the `current` id
+    /// and epoch that the coordinator does not know about.
     pub(super) is_spent: bool,
     pub(super) timeout: Duration,
     pub(super) updated_at: Timestamp,
@@ -92,8 +92,9 @@ pub(super) struct Transaction {
     pub(super) reason: Option<AbortReason>,
     /// Whether the producer's next transaction reuses this producer epoch, as Kafka clients did before KIP-890.
     pub(super) keeps_epoch: bool,
-    /// Identifies the current attempt to block late writes before the transaction ends, by revoking its verification
-    /// guards (KIP-890). Cleared when a partition verifies the transaction again. Not written to the log.
+    /// The id of the coordinator's request that the transaction's partitions block its late writes before `EndTxn`
+    /// completes. Their confirmation must carry the same id. The id is cleared if a partition verifies the transaction
+    /// again (KIP-890), because that permits new writes. Not written to the log.
     pub(super) revocation_round: Option<u64>,
     /// The partitions that the transaction writes to, including those of `__consumer_offsets`.
     pub(super) partitions: BTreeMap<PartitionRef, Participant>,
@@ -142,8 +143,8 @@ impl Producer {
         self.transaction.as_ref().filter(|transaction| transaction.phase == Phase::Open)
     }
 
-    /// Increments the producer epoch. Switches to the producer id and epoch `fresh` instead if the epochs are used up,
-    /// or if batches unknown to the coordinator may have been written with the current id (`is_spent`).
+    /// Increments the producer epoch. If the epochs are used up or the producer id must not be reused (`is_spent`),
+    /// switches to the new id and epoch `fresh` instead.
     pub(super) fn raise_epoch(&mut self, fresh: ProducerEpoch) {
         if std::mem::take(&mut self.is_spent) || self.current.epoch >= LAST_EPOCH {
             self.current = fresh;

@@ -31,9 +31,12 @@ pub enum MemberError {
     /// An active member has the same instance id.
     #[error("the instance id belongs to the active member '{member}'; wait until it leaves, or use another id")]
     InstanceInUse { member: MemberId },
-    /// The members are Kafka clients with a client-side assignor that the coordinator cannot replace. The variants
-    /// after this one are returned only to Kafka clients.
-    #[error("the group's Kafka clients use an assignor that the coordinator cannot replace; use another group")]
+    /// The member cannot join, because the group's Kafka clients use a client-side assignor that the coordinator cannot
+    /// replace.
+    #[error(
+        "cannot join the group: its members are Kafka clients with a client-side assignor that the server does not \
+         support; use another group"
+    )]
     AssignedByClients,
     /// The request has no valid member id.
     #[error("the request has no valid member id")]

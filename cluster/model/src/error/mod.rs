@@ -93,9 +93,12 @@ pub enum Error {
         /// Whether the offset is before the start of the log or after its end.
         reason: RangeReason,
     },
-    /// A retried produce request no longer passes the topic's validation. Its earlier attempt was written to other
-    /// partitions, but not to this one.
-    #[error("the retried produce request fails the topic's validation, and no earlier attempt wrote these records")]
+    /// The records for this partition were not written. The produce request is a retry whose first attempt reached only
+    /// other partitions, and it no longer passes the topic's validation.
+    #[error(
+        "these records were not written: the first attempt of the produce request did not write them, and the retry \
+         fails the topic's validation"
+    )]
     NotWritten,
     /// A client's record batch was rejected; nothing was written.
     #[error(transparent)]
@@ -113,7 +116,10 @@ pub enum Error {
         current: i64,
     },
     /// Copied batches must keep their offsets, but the log ends at a different offset; nothing was written.
-    #[error("cannot append the batches at their offsets: the partition's log ends at offset {end}, not at {expected}")]
+    #[error(
+        "cannot append the batches at their original offsets: the partition's log ends at offset {end}, not at \
+         {expected}"
+    )]
     OffsetMismatch {
         /// The first offset of the copied batches.
         expected: Offset,
@@ -123,8 +129,8 @@ pub enum Error {
     /// A batch has a producer id that the cluster never assigned, or that is bound to a producer name; nothing was
     /// written.
     #[error(
-        "producer id {0} was not assigned by this cluster, or belongs to a named producer; get one with \
-         POST /v1/producers, or use producers=drop to copy batches without their producer ids"
+        "producer id {0} cannot be used, because this cluster did not assign it or it belongs to a named producer; \
+         get an id with POST /v1/producers. To copy batches from another cluster, use producers=drop"
     )]
     UnknownProducerId(i64),
     /// A resource limit has been reached; nothing was written.
@@ -179,8 +185,8 @@ pub enum Error {
     /// nothing was written.
     #[error("this node cannot serve requests, because the voters have not renewed its node lease; try another node")]
     NodeLeaseExpired,
-    /// Partitions were added after the partition for a request with an `Idempotency-Key` was chosen. Nothing was
-    /// written, because a retry may have gone to a different partition.
+    /// The topic got more partitions while a produce request with an `Idempotency-Key` was in progress. Nothing was
+    /// written, because a retry could be routed to a different partition and create a duplicate.
     #[error("partitions were added to the topic during the request; retry with the same Idempotency-Key")]
     PartitionsAdded,
     /// The node is stopping; nothing was written.
@@ -205,7 +211,7 @@ pub enum Error {
     /// A transactional request or a conditional append was rejected.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    /// A call to a queue was refused.
+    /// A queue operation was rejected.
     #[error(transparent)]
     Queue(#[from] QueueError),
     /// A queue exists with different settings than were requested.
@@ -217,7 +223,7 @@ pub enum Error {
     /// The request failed authentication, authorization or a quota check.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// The metadata quorum did not decide in time; it may still do so.
+    /// A request to the metadata quorum timed out or was interrupted. The change may still be applied.
     #[error("a request to the metadata quorum did not complete: {0}")]
     Quorum(String),
     /// An error from a partition's leader, of which only the code and the message were forwarded.

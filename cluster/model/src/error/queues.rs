@@ -37,10 +37,11 @@ pub enum QueueError {
     /// The record is locked by an open transaction that acknowledges it.
     #[error("the record was acknowledged in an open transaction, and is locked until that transaction ends")]
     InTransaction,
-    /// The snapshot part does not continue any transfer that the coordinator knows.
+    /// The coordinator does not know the export or import that this part of a queue snapshot belongs to, for example
+    /// after a failover. The client must start over.
     #[error("the export or import of the queue's snapshot was interrupted; start again with part 0")]
     SnapshotInterrupted,
-    /// The state of the queue does not allow the call; the text says why.
+    /// The queue's current state does not allow the operation; the text says why.
     #[error("{0}")]
     Refused(String),
     /// The stored state cannot be read; the text says why.

@@ -54,7 +54,10 @@ impl AbortReason {
 #[serde(rename_all = "snake_case")]
 pub enum TransactionError {
     /// The transaction belongs to another caller, or the coordinator no longer remembers it.
-    #[error("the caller has no such transaction, or the coordinator no longer remembers its outcome")]
+    #[error(
+        "transaction not found: the id is unknown, belongs to another caller, or ended so long ago that its outcome \
+         was discarded"
+    )]
     NotFound,
     /// The transaction is aborted.
     #[error("the transaction is aborted ({})", .0.as_str())]
@@ -64,20 +67,26 @@ pub enum TransactionError {
     Committed,
     /// The request conflicts with another transaction that is still open. It can be retried after that transaction
     /// ends.
-    #[error("the request conflicts with an unfinished transaction, or its own could not be verified or ended; retry")]
+    #[error(
+        "another transaction is still unfinished, or this request's transaction could not be verified or ended yet; \
+         retry the request"
+    )]
     Conflict,
     /// One of Kafka's clients has no open transaction, or has not added the partition to it.
     #[error("the producer has no open transaction, or has not added the partition to it")]
     NotOpen,
     /// An `EndTxn` arrived on a connection that is older than the transaction, so it may be a delayed duplicate from an
     /// earlier transaction.
-    #[error("stale EndTxn: it arrived on a connection that was opened before this transaction began")]
+    #[error(
+        "EndTxn was rejected because it may be a delayed duplicate from an earlier transaction: it arrived on an old \
+         connection; retry on a new connection"
+    )]
     OldConnection,
     /// A transaction's write requests (steps) are numbered, and this one is neither the next nor a retry of the last.
     /// Also returned if a commit states the wrong number of steps.
     #[error(
-        "the request is out of order: the next step of the transaction is {expected}, not {received}; \
-         only an unchanged last step can be repeated"
+        "the transaction's write requests (steps) are out of order: the next step is {expected}, not {received}; \
+         only the latest step can be retried, with the same content"
     )]
     OutOfTurn {
         /// The expected step number, which is the number of write requests that the transaction has completed.

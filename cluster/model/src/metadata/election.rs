@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 
-/// When a partition's ISR is empty after restarts, the election waits until this many eligible replicas with no known
-/// data loss have reported their log ends. One such report suffices if only one replica is eligible, or if all replicas
-/// have reported.
+/// How many replicas' logs the controller compares before it elects a leader for a partition whose ISR is empty after
+/// restarts. Only eligible leader replicas (KIP-966) with no known data loss count.
+///
+/// One is enough if no other replica is eligible, or if every replica has reported its log end.
 const INTACT_REPLICAS_MIN: usize = 2;
 
 /// What the controller knows about the logs of a partition's replicas.
@@ -23,8 +24,9 @@ pub struct ElectionState {
     /// and when a replica leaves the ISR.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unconfirmed: bool,
-    /// Whether the partition has a leader, but its ISR would be below `min.insync.replicas` even if every eligible
-    /// replica that is online and is not known to have lost records rejoined.
+    /// Whether the partition has a leader but cannot soon reach `min.insync.replicas`. The count includes the ISR and
+    /// the replicas that are likely to rejoin it: those that are online, eligible (KIP-966) and not known to have lost
+    /// records.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_under_min_isr: bool,
     /// The log position that all in-sync replicas had reached when a leader last confirmed its ISR.

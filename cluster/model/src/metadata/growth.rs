@@ -28,9 +28,9 @@ impl EarlierCount {
 }
 
 impl Growth {
-    /// Called when partitions are added: remembers that the topic had `partitions` partitions until `now`, so that
-    /// retries can be routed like their first attempt. Forgets counts that are too old for any retry, except the
-    /// topic's original count.
+    /// Records the partition count that a topic had before partitions were added at `now`, so that retried produce
+    /// requests can be routed like their first attempt. Counts that are too old for any retry are dropped. The topic's
+    /// original count is always kept.
     pub fn note(&mut self, partitions: u32, now: Timestamp, window_ms: i64) {
         let first = self.first();
         self.0.retain(|earlier| Some(earlier.partitions) == first || earlier.is_recent(now, window_ms));

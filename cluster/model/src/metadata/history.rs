@@ -28,7 +28,8 @@ pub struct TopicHistory {
     /// Whether a restore has begun and not finished.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_restoring: bool,
-    /// The earlier topics from whose backups this topic was restored, the latest first.
+    /// The topic from whose backup this topic was restored, followed by any topics from which that one was restored in
+    /// turn.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceLog>,
     /// Each partition's leader epoch when the restore from a backup finished. A cursor from the original topic
@@ -83,7 +84,8 @@ impl RetiredNames {
 pub struct Removed {
     /// The offset after the last tombstone that any replica has removed.
     pub tombstone_horizon: Offset,
-    /// The last removed tombstone; `None` if it was removed before a restore.
+    /// The last tombstone that compaction has removed. `None` if none has been removed since the topic was restored
+    /// from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_tombstone: Option<Tombstone>,
     /// The offset ranges that the restored log lacks, because their records were deleted before the backup could copy
@@ -133,7 +135,8 @@ pub struct EpochEnd {
 /// cursors can still be validated after a restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedHistory {
-    /// Descriptions of the topic's own logs, followed by those of the topics from which it was restored.
+    /// The end offsets and leader epochs of the backed-up topic. If that topic was itself restored from a backup, the
+    /// entries for its predecessors follow.
     pub logs: Vec<SourceLog>,
     /// Each partition's removed tombstones and missing offset ranges; see [`TopicHistory::removed`].
     pub removed: BTreeMap<PartitionIndex, Removed>,
@@ -183,9 +186,9 @@ impl TopicHistory {
         self.removed.get(&partition).is_some_and(|removed| removed.last_tombstone >= Some(tombstone))
     }
 
-    /// Records that compaction removes the tombstones up to `last`, by raising the tombstone horizon to the offset
-    /// after `last`. After a log truncation, a new tombstone can be below the current horizon. The horizon is then
-    /// raised by 1, so that readers still notice the removal.
+    /// Records that compaction removes a partition's tombstones up to `last`. Readers detect this by a rise of
+    /// `tombstone_horizon`, which normally becomes the offset after `last`. If it is already that high, which can
+    /// happen after a log truncation, it is raised by 1 instead.
     pub fn remove_tombstones(&mut self, partition: PartitionIndex, last: Tombstone) {
         if !self.covers(partition, last) {
             let horizon = last.offset.max(self.tombstone_horizon(partition)).checked_add(1).unwrap_or(Offset::MAX);
@@ -201,9 +204,10 @@ impl TopicHistory {
 }
 
 impl SourcePartition {
-    /// Describes a log by the first offset of each leader epoch. If there are more than `epochs_max`, the oldest epochs
-    /// are merged into one that ends at the earliest of their ends. Readers from those epochs may then receive records
-    /// twice, but skip none.
+    /// Describes a backed-up partition, given the first offset of each leader epoch and the end offset.
+    ///
+    /// At most `epochs_max` epochs are kept, by merging the oldest ones. After a restore, a reader whose position is in
+    /// a merged epoch may receive records twice, but skips none.
     pub fn new(starts: &[(LeaderEpoch, Offset)], end: Offset, epochs_max: usize) -> Self {
         let mut epochs: Vec<EpochEnd> = Vec::new();
         for &(begun, start) in starts.iter().filter(|(begun, _)| *begun > LeaderEpoch::ZERO) {

@@ -12,8 +12,8 @@ use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
 use crate::user_limit::user_limit;
 
-/// A producer name qualified by its owner, as it is stored in the metadata and hashed into a producer id. Each
-/// principal has its own namespace. Producer names contain no spaces.
+/// Combines a producer name with its owner into the key under which it is stored, so that different users can use the
+/// same producer name.
 pub fn stored_name<'n>(owner: &Principal, name: &'n str) -> Cow<'n, str> {
     if *owner == Principal::ANONYMOUS { name.into() } else { format!("{owner} {name}").into() }
 }
@@ -183,8 +183,8 @@ impl Producers {
     }
 }
 
-/// The producer ids under which a registered name can appear in batches: its assigned id, and the hash of the name.
-/// Clients that have not registered use the hash, and are fenced.
+/// The two producer ids that batches from a named producer can carry. One is the id assigned when the name was
+/// registered. The other is a hash of the name, used by clients that have not registered it.
 fn ids(name: &str, producer: Producer, secret: Option<ClusterSecret>) -> impl Iterator<Item = i64> {
     secret.map(|secret| secret.id_of_name(name)).into_iter().chain([producer.producer_id])
 }

@@ -35,8 +35,8 @@ pub struct QueueDefinition {
     pub owner: Option<Principal>,
     /// The identity whose permissions apply to dead-letter writes and pushes; `None` if the cluster has no accounts.
     pub runs_as: Option<RunsAs>,
-    /// The start position in each partition that existed when its topic was added to the queue. Other partitions are
-    /// read from offset 0.
+    /// For each topic, the offsets at which the queue starts to read, chosen when the topic was added to the queue.
+    /// Partitions that were created later are read from offset 0.
     pub starts: BTreeMap<TopicId, Vec<Start>>,
     pub settings: QueueSettings,
     /// The keys that sign push requests, newest first.
@@ -47,10 +47,12 @@ pub struct QueueDefinition {
     pub earlier_dead_letter_topics: BTreeSet<TopicId>,
 }
 
-/// The identity under which a queue runs: the caller that last changed where the queue sends its records.
+/// The identity whose permissions a queue uses to write dead letters and call its webhook. It is the caller that last
+/// changed either destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunsAs {
-    /// The caller's credential. The queue can act only while it exists, and only within its scope.
+    /// The caller's credential. The queue's dead-letter writes and webhook requests are limited to its scope, and stop
+    /// if it is revoked.
     pub credential: Credential,
     pub expires_at: Option<Timestamp>,
     pub scope: Option<Scope>,

@@ -38,17 +38,21 @@ pub trait MetadataQuorum: Send + Sync + fmt::Debug {
     fn metrics(&self) -> QuorumMetrics;
 }
 
-/// Why the quorum did not carry out a call.
+/// Why a request to the metadata quorum failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QuorumError {
-    /// No leader of the quorum was reached, or the call needs the leader and this node is not it. Nothing was changed.
-    #[error("{} leads the metadata quorum", .leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}")))]
+    /// No leader of the quorum was reached, or the request needs the leader and this node is not the leader. Nothing
+    /// was changed.
+    #[error(
+        "the request did not reach the quorum's leader: {} leads the metadata quorum",
+        .leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"))
+    )]
     NotLeader {
         /// The leader, if it is known.
         leader: Option<NodeId>,
     },
-    /// The call took too long. A proposed command may still be carried out.
+    /// The request timed out. A proposed command may still be applied.
     #[error("no majority of the voters responded in time, or the quorum's leader or members were changing")]
     Timeout,
     /// The node is stopping, or its metadata store has failed. A proposed command may have been carried out.

@@ -90,8 +90,8 @@ impl Backlog {
         std::iter::from_fn(move || take(&mut rest, previous).inspect(|record| previous = record.address))
     }
 
-    /// Returns the candidates for the lowest offset in each partition: only the first record if all records come from
-    /// one partition in offset order, and otherwise every record.
+    /// Returns enough records for the caller to find the lowest offset in each partition. If the list holds one
+    /// partition's records in offset order, that is just the first record. Otherwise it is all of them.
     pub(super) fn lowest(&self) -> impl Iterator<Item = Address> {
         self.iter().take(if self.is_mixed { self.len } else { 1 }).map(|record| record.address)
     }

@@ -12,11 +12,11 @@ const EVENT_RECORDS: usize = 16;
 const PIECE_EVENTS: usize = 2_000;
 
 impl State {
-    /// Returns batches of events that rebuild this state when they are replayed into an empty state. Only the
-    /// round-robin order of the FIFOs may differ.
+    /// Encodes the whole state as batches of events. Replaying them into an empty state rebuilds it, although keys and
+    /// partitions may then take turns in a different order.
     ///
-    /// A checkpoint that lacks its last batches looks like a valid state with fewer records, so the caller must record
-    /// where the checkpoint ends.
+    /// The caller must record where the checkpoint ends, because an incomplete one looks like a valid state with fewer
+    /// records.
     pub fn checkpoint(&self) -> impl Iterator<Item = Events> {
         let mut events = self.as_events();
         std::iter::repeat_with(move || Events(events.by_ref().take(PIECE_EVENTS).collect()))

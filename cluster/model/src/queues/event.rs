@@ -40,8 +40,8 @@ pub(super) enum Event {
         at: Timestamp,
         most: usize,
     },
-    /// Takes the first `count` undelivered records of one delivery list (FIFO), and starts tracking each record's
-    /// leases and failures. The records get consecutive serial numbers.
+    /// Moves the first `count` undelivered records of one delivery list (FIFO) into the in-flight state, in which each
+    /// record's leases and failures are tracked.
     Taken {
         fifo: FifoId,
         count: usize,
@@ -82,8 +82,8 @@ pub(super) enum Event {
         address: Address,
         end: End,
     },
-    /// Adds to the queue's counters of finished records. Used for records that left the queue without a `Finished`
-    /// event of their own.
+    /// Adds to the statistics of finished records. Used when records leave the queue in bulk, without a `Finished`
+    /// event for each.
     Counted {
         end: End,
         count: u64,
@@ -92,7 +92,8 @@ pub(super) enum Event {
         source: SourceIndex,
         loss: Loss,
     },
-    /// Restores the counters that number leases and in-flight records. Used in checkpoints.
+    /// Sets the counters from which the queue takes the ids of new leases and in-flight records. A checkpoint includes
+    /// this event so that no id is reused.
     Numbered {
         next_lease: u64,
         next_serial: u64,

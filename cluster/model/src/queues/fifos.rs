@@ -25,8 +25,8 @@ pub(super) struct InFlightEntry {
     pub(super) is_ready: bool,
 }
 
-/// The sort key that decides which FIFO delivers next, among those that have a ready record. The lowest rank is served
-/// first.
+/// Decides which of a queue's delivery lists (FIFOs) supplies the next record. Among the lists with a ready record, the
+/// lowest rank goes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     priority: Reverse<Priority>,
@@ -53,16 +53,17 @@ struct ReadyRecords {
 pub(super) struct Fifos {
     /// The FIFOs that contain records. Empty ones are removed.
     fifos: BTreeMap<FifoId, Fifo>,
-    /// The records at the front of each delivery list (FIFO), ahead of its undelivered records. In a per-key list, they
-    /// are all of the key's records that are leased, awaiting a retry or being dead-lettered. In other lists, they are
-    /// the records that are ready for redelivery. The `u64` is the record's serial number, which gives its order in the
-    /// list.
+    /// The in-flight records that stand ahead of the undelivered ones in each delivery list (FIFO), keyed by list and
+    /// position.
+    ///
+    /// A list for one record key holds all of that key's in-flight records, so that they block its later records. Any
+    /// other list holds only those that are ready for redelivery.
     held: BTreeMap<(FifoId, u64), InFlightEntry>,
     ranks: BTreeMap<Rank, FifoId>,
     tickets: u64,
     ready: usize,
-    /// For each partition, the number of ready records with priority 9, the highest. The queue stops reading ahead in a
-    /// partition when this number reaches the partition's part of `QueueLimits::ready`.
+    /// For each partition, the number of ready records with the highest priority (9). This number is checked against
+    /// the read-ahead limit, `QueueLimits::ready`.
     urgent: BTreeMap<SourceIndex, usize>,
     /// The number of undelivered records in all FIFOs.
     undelivered: usize,
@@ -74,8 +75,9 @@ impl Fifos {
         self.ready
     }
 
-    /// The number of a partition's ready records with priority 9, the highest. Only these count towards the partition's
-    /// read-ahead limit, because an unread record could overtake any lower priority.
+    /// The number of a partition's ready records with the highest priority (9), which is checked against the read-ahead
+    /// limit. Lower priorities do not count, because the queue must keep reading to find any more urgent records behind
+    /// them.
     pub(super) fn urgent(&self, source: SourceIndex) -> usize {
         self.urgent.get(&source).copied().unwrap_or(0)
     }
@@ -88,8 +90,8 @@ impl Fifos {
         self.backlog_bytes + self.fifos.len() * FIFO_BYTES
     }
 
-    /// The FIFO that is served next after the one with the sort key `passed`, together with its own sort key. `None`
-    /// for `passed` returns the first FIFO.
+    /// Steps through the delivery lists (FIFOs) in the order in which they are served. Returns the first list whose
+    /// rank is after `passed`, or the very first if `passed` is `None`.
     pub(super) fn next_rank(&self, passed: Option<Rank>) -> Option<(Rank, FifoId)> {
         let after = passed.map_or(Bound::Unbounded, Bound::Excluded);
         self.ranks.range((after, Bound::Unbounded)).next().map(|(rank, fifo)| (*rank, *fifo))
@@ -100,7 +102,8 @@ impl Fifos {
         self.ranks.values().copied()
     }
 
-    /// The FIFOs that deliver next at each priority: one for delayed or retried records, and one for other records.
+    /// For each priority, the delivery lists (FIFOs) that are next in line. There are up to two per priority, because
+    /// delayed and retried records are listed separately from new ones.
     pub(super) fn first_of_each_priority(&self) -> impl Iterator<Item = FifoId> {
         let next = |(rank, _): &(Rank, FifoId)| self.next_rank(Some(Rank { ticket: u64::MAX, ..*rank }));
         std::iter::successors(self.next_rank(None), next).map(|(_, fifo)| fifo)
@@ -111,9 +114,8 @@ impl Fifos {
         self.fifos.iter().map(|(id, fifo)| (*id, fifo.backlog.len() + fifo.held))
     }
 
-    /// Iterates, in delivery order, over the records of one delivery list (FIFO) that are leased, awaiting a retry or
-    /// being dead-lettered. A list that is not per key has only those that are ready for redelivery. Records whose
-    /// serial number (their order in the list) is below `from` are skipped.
+    /// Iterates, in delivery order, over the in-flight records at the front of one delivery list (FIFO). Each has a
+    /// serial number that gives its order, and the iteration starts at number `from`.
     pub(super) fn held(&self, fifo: FifoId, from: u64) -> impl Iterator<Item = InFlightEntry> {
         self.held.range((fifo, from)..=(fifo, u64::MAX)).map(|(_, held)| *held)
     }
@@ -136,9 +138,10 @@ impl Fifos {
         self.edit(id, |fifo| std::iter::from_fn(|| fifo.backlog.pop()).take(count).map(take).count() == count)
     }
 
-    /// Sets the entry of a record that is leased, awaiting a retry or being dead-lettered, or removes it if `held` is
-    /// `None`. Only a per-key FIFO keeps a record that is not ready, because there it must block the key's later
-    /// records.
+    /// Updates an in-flight record's entry in a delivery list (FIFO), or removes it if `held` is `None`.
+    ///
+    /// A record that is ready for redelivery is always listed. One that is not ready is listed only in a per-key FIFO,
+    /// where it must block the key's later records.
     pub(super) fn hold(&mut self, id: FifoId, serial: u64, held: Option<InFlightEntry>) {
         let held = held.filter(|held| held.is_ready || id.is_key());
         let before = match held {

@@ -12,8 +12,8 @@ use tidegate_types::{Offset, Timestamp};
 use super::state::State;
 use super::terms::{Address, FifoId, Mark, SourceIndex, Stage};
 
-/// Above this number of unfinished records, [`State::unfinished`] does not sort them into exact ranges. It reports
-/// everything from each partition's lowest needed offset as unfinished instead.
+/// The maximum number of unfinished records for which [`State::unfinished`] computes exact offset ranges. With more, it
+/// avoids the sorting, and reports one range per partition that starts at the lowest offset still needed.
 pub const SORTED_RECORDS_MAX: usize = 4 << 20;
 
 /// The state of an unfinished record. See [`Counts`](super::Counts) for the meaning of each state.
@@ -100,9 +100,11 @@ impl State {
         marks.map(|(offsets, mark)| (offsets.clone(), *mark == Mark::Unread))
     }
 
-    /// The offset ranges that the queue still needs in each partition, below its [`State::known_end`]: unfinished
-    /// records, unread records, and dead letters that await an operator's decision. If a partition has more than `most`
-    /// ranges, the closest ranges are merged.
+    /// The offset ranges that the queue still needs in each partition, up to the furthest offset that it has reached
+    /// ([`State::known_end`]). They cover unfinished records, unread records, and dead letters that have not been
+    /// redelivered or discarded.
+    ///
+    /// If a partition has more than `most` ranges, the closest ones are merged.
     pub fn unfinished(&self, most: usize) -> BTreeMap<SourceIndex, Vec<Range<Offset>>> {
         let mut all = BTreeMap::<_, RangeSet<_>>::new();
         for ((source, _), known) in self.sources().zip(&self.sources) {

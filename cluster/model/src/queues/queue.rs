@@ -14,8 +14,8 @@ use crate::metadata::queue::{Order, QueueRules};
 
 /// The wall clock can jump, so a wait for a wall-clock time is split into intervals of at most this length.
 const WALL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The maximum number of timers, backoffs or leases that one call expires. If more are due, the next check is scheduled
-/// immediately.
+/// The maximum number of delays, retry backoffs or leases that the queue ends in one pass. If more are due, the next
+/// pass is scheduled immediately.
 pub(super) const ENDS_MAX: usize = 10_240;
 /// The number of unwritten state changes at which an operation stops early, so that they fit into one log record.
 const EVENTS_MAX: usize = 100_000;
@@ -43,7 +43,8 @@ pub enum Limit {
     InFlight,
 }
 
-/// Handles the operations on one queue. A response may be sent only after all events emitted so far have been stored.
+/// A running queue, which leases records to workers and applies their acknowledgements. Each operation records its
+/// state changes as events, which the caller must store before it sends a response.
 #[derive(Debug)]
 pub struct Queue {
     pub(super) state: State,
@@ -128,9 +129,11 @@ impl Queue {
         self.repeated.insert(lease);
     }
 
-    /// Whether a lease may have been returned in more than one response, because the receive request was retried or an
-    /// earlier coordinator granted the lease. If one response then cannot be sent, the records stay leased, because the
-    /// worker may have received another.
+    /// Whether a lease's records may have been sent in more than one response. This is possible if the worker retried
+    /// its receive request, or if an earlier coordinator granted the lease.
+    ///
+    /// Records normally return to the queue when a response cannot be sent. These must not, because the worker may have
+    /// received them in the other response.
     pub(super) fn is_shared(&self, lease: u64) -> bool {
         lease < self.first_own_lease || self.repeated.contains(&lease)
     }
@@ -147,9 +150,9 @@ impl Queue {
         self.limits.in_flight.saturating_sub(self.state.in_flight.len())
     }
 
-    /// Whether delayed records that are due may be queued for delivery now. In a queue that is ordered by key, this
-    /// takes extra memory, so they stay delayed while the memory limit is reached and at least `QueueLimits::ready`
-    /// other records are ready.
+    /// Whether delayed records that are due may be made ready now. This is always true unless the queue is ordered by
+    /// key, where ready records take more memory. Such a queue postpones them if it is at its memory limit and already
+    /// has `QueueLimits::ready` records to deliver.
     pub(super) fn may_end_timers(&self) -> bool {
         self.rules.order != Order::Key || self.has_waiting_room() || self.state.fifos.ready() < self.limits.ready
     }

@@ -123,9 +123,9 @@ impl Queue {
         }
     }
 
-    /// How many records with the same key may be leased at once: normally `request.per_key`, but only 1 once the queue
-    /// has used half of `QueueLimits::in_flight`. If a key's first record keeps failing, the records that were leased
-    /// with it keep counting against that limit.
+    /// How many records with the same key one request may lease. This is normally `request.per_key`. It drops to 1 once
+    /// half of the in-flight limit is used, so that records stuck behind a failing record of their key do not use up
+    /// the rest.
     fn per_key(&self, request: Receive<'_>) -> usize {
         if self.in_flight_room() > self.limits.in_flight / 2 { request.per_key } else { 1 }
     }

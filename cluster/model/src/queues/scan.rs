@@ -19,8 +19,8 @@ use super::terms::{
 use crate::error::QueueError;
 use crate::metadata::queue::Order;
 
-/// A queue's read-ahead limit is divided evenly among its partitions, but by at most this number. With 10 partitions
-/// each may use a tenth of the limit; with 500, each may still use a hundredth.
+/// Sets the smallest part of a queue's read-ahead limit that one partition gets: a hundredth. The limit is otherwise
+/// divided evenly, so with 10 partitions each gets a tenth.
 const READY_DIVISOR_MAX: usize = 100;
 /// The maximum number of separate offset ranges in which a queue remembers the dead letters that an operator has sent
 /// back for redelivery or discarded. A request that needs more is rejected.
@@ -67,19 +67,25 @@ pub enum DeadLetterChoice {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The queue does not read this partition, or the operation does not apply to its kind (ordinary or dead-letter).
-    #[error("the queue has no source partition to which this operation applies")]
+    #[error(
+        "the queue does not read this partition, or the partition is of the wrong kind (ordinary or dead-letter) for \
+         this operation"
+    )]
     UnknownSource,
     /// The records that were read are out of date, because a seek, a log deletion or another read has moved the queue's
     /// position.
-    #[error("cannot add the records to the queue: the read does not begin at the queue's first unread offset")]
+    #[error("the queue discarded the records that it fetched, because its read position changed during the fetch")]
     StaleScan,
     /// The scan's records are out of order, or outside its offset range.
-    #[error("cannot add the records to the queue: one is out of order or outside the offset range that was read")]
+    #[error(
+        "the queue discarded the records that it fetched, because an offset is out of order or outside the fetched \
+         range"
+    )]
     InvalidScan,
     /// The redriven or discarded dead letters would form more than 10,000 separate offset ranges.
     #[error(
-        "too many dead letters were redriven or discarded individually; select all before an offset instead, as with \
-         `tidegate queue redrive --before`"
+        "too many dead letters were redriven (sent back to the queue) or discarded individually; instead, select all \
+         dead letters before an offset, as with `tidegate queue redrive --before`"
     )]
     TooManyRanges,
     /// The snapshot is not a valid export of a queue.
@@ -103,9 +109,12 @@ impl Queue {
         source
     }
 
-    /// The offsets to read next from a partition; `None` if none are unread, if the queue is at its memory or in-flight
-    /// limit, or if the partition's ready records fill its part of `QueueLimits::ready`. Records that wait for an
-    /// earlier record with the same key do not count as ready, so a stuck key does not stop the reading.
+    /// The offsets to read next from a partition. Returns `None` in these cases:
+    ///
+    /// - Nothing is unread.
+    /// - The queue is at its memory limit or its in-flight limit.
+    /// - The partition has reached its read-ahead limit. Records that wait for an earlier record with the same key do
+    ///   not count, so a stuck key does not stop the reading.
     pub fn wanted(&self, source: SourceIndex) -> Option<Range<Offset>> {
         let per_source = self.limits.ready.div_ceil(self.state.sources.len().clamp(1, READY_DIVISOR_MAX));
         let has_room = self.has_room() && self.state.fifos.urgent(source) < per_source;
@@ -118,13 +127,13 @@ impl Queue {
         self.has_waiting_room() && self.in_flight_room() > 0
     }
 
-    /// The leader epoch in which the queue last saw a source partition. Before a scan or redrive in a later epoch, the
-    /// caller must check whether the log has been truncated.
+    /// The leader epoch in which the queue last read a partition. If the epoch has changed since, the caller must check
+    /// for a log truncation before it adds more of the partition's records.
     pub fn read_in(&self, source: SourceIndex) -> Option<LeaderEpoch> {
         Some(self.state.sources.get(source.place())?.epoch)
     }
 
-    /// Adds the records of a scan to the queue.
+    /// Adds records that were read from one of the queue's partitions, so that they can be delivered.
     ///
     /// # Errors
     /// [`Refusal::StaleScan`], [`Refusal::InvalidScan`].
@@ -156,10 +165,11 @@ impl Queue {
         Ok(())
     }
 
-    /// Applies new log start offsets. Unfinished and unread records below them count as lost. An in-flight record is
-    /// kept, because its worker may still finish it; if the worker does not, the next read discovers the loss. The cost
-    /// is one call of [`State::lowest_needed`](super::State::lowest_needed), plus the same again for each partition
-    /// that lost records.
+    /// Tells the queue that its partitions' log start offsets have advanced. Undelivered and unread records below them
+    /// count as lost. In-flight records are kept, because their workers may still acknowledge them.
+    ///
+    /// This can be slow in a large queue: it makes one pass over the state, plus one for each partition that lost
+    /// records.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`].
@@ -221,16 +231,17 @@ impl Queue {
         Ok(())
     }
 
-    /// Makes the queue read and deliver `offsets` although they are before its position. Call it directly after a
-    /// [`Queue::seek`] to a later offset, to restore the ranges that were still unfinished.
+    /// Marks a range of offsets before the queue's position as unread, so that its records are delivered. To restore a
+    /// saved position, call [`Queue::seek`] and then this method for each range that was still unfinished.
     pub fn reopen(&mut self, source: SourceIndex, offsets: Range<Offset>) {
         if self.has_dead_letters(source) == Ok(false) {
             self.mark(source, offsets, Some(Mark::Unread));
         }
     }
 
-    /// Redrives or discards the dead letters at `offsets`, which exist in leader epoch `epoch`. The first choice for
-    /// each dead letter is final, so the call is safe to retry. Returns the number of offsets that changed.
+    /// Marks the dead letters at `offsets` to be delivered again or discarded. `epoch` is the dead-letter partition's
+    /// leader epoch. Dead letters that are already marked stay as they are, so a retry is safe. Returns the number of
+    /// offsets newly marked.
     ///
     /// # Errors
     /// [`Refusal::UnknownSource`], [`Refusal::TooManyRanges`].

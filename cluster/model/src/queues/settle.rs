@@ -53,8 +53,8 @@ pub enum AckType {
     },
     /// Return the record to the queue without counting a failure.
     Release,
-    /// The record was leased, but the node did not send it to the worker, so it returns to the queue. If a retry of the
-    /// worker's request may have received the record, it stays leased instead.
+    /// The node leased the record but could not send it to the worker, so the record returns to the queue. It stays
+    /// leased if the worker may have received it by retrying the same receive request.
     Unsent,
     /// Return the record to the queue after a delay, without counting a failure.
     Postpone {
@@ -233,11 +233,12 @@ impl Queue {
         }
     }
 
-    /// The records waiting to be copied to the dead-letter topic. Each holds back later records with the same key until
-    /// [`Queue::finish_dead_letter`], unless it is dead-lettered for an invalid header.
+    /// The records waiting to be copied to the dead-letter topic, within a range of the serial numbers that identify
+    /// them. Call [`Queue::finish_dead_letter`] after copying each, because it can block later records of its key until
+    /// then.
     ///
-    /// Copying may start only after the events so far have been stored, because otherwise another record could get the
-    /// same serial number.
+    /// Store the queue's pending events before copying. If they were lost in a crash, another record could get the same
+    /// serial number.
     pub fn dead_letters(&self, serials: impl RangeBounds<u64>) -> impl Iterator<Item = DeadLetter> {
         self.state.dead_lettering.range(serials).filter_map(|(&serial, &address)| {
             let in_flight = &self.state.in_flight[&address];

@@ -26,7 +26,7 @@ const ENTRY_RECORDS: usize = 1_024;
 const PART_BYTES: usize = 256 << 10;
 /// The maximum length of an encoded part.
 pub const PART_LENGTH_MAX: usize = 2 * PART_BYTES;
-/// The maximum number of offset ranges that a queue may have after an import.
+/// The limit, checked during an import, on the number of separate read and unread offset ranges that a queue tracks.
 const MARKS_MAX: usize = 1 << 18;
 
 /// One entry of a snapshot. Backups identify these variants and their fields by position, so do not reorder them.
@@ -187,8 +187,12 @@ impl Queue {
         Some(())
     }
 
-    /// Maps a record's partition and offset in the snapshot to those in this queue; `None` if the record is outside
-    /// `targets`, is at an offset that the queue has not marked as read, or is already in flight.
+    /// Translates a record's location in the snapshot to its location in this queue. Returns `None` if the record must
+    /// be skipped:
+    ///
+    /// - It is outside the partitions and offsets in `targets`.
+    /// - The queue has not marked its offset as read.
+    /// - The queue already tracks it as in flight.
     fn imported(&self, Address { source, offset }: Address, targets: &ImportTargets) -> Option<Address> {
         let source = targets.get(&source).filter(|target| target.offsets.contains(&offset))?.source;
         let is_read = self.state.sources[source.place()].marks.get(&offset) == Some(&Mark::Read);

@@ -31,8 +31,8 @@ impl Source {
     }
 }
 
-/// A queue's unfinished records. A record that has been scanned and has no entry is finished, so acknowledged records
-/// take no memory.
+/// A queue's persistent state, which lists its unfinished records. Acknowledged records take no memory: a record that
+/// the queue has read but does not list is finished.
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) sources: Vec<Source>,
@@ -91,8 +91,8 @@ impl State {
         (0..).map(SourceIndex).zip(self.sources.iter().map(|source| source.id))
     }
 
-    /// For each source partition, the first offset that retention must keep. The running time grows with the number of
-    /// FIFOs and timers.
+    /// For each partition that the queue reads, the first offset that retention must keep. The running time grows with
+    /// the number of record keys and delayed records.
     pub fn lowest_needed(&self) -> BTreeMap<SourceIndex, Offset> {
         lowest_of_each(self.undelivered().chain(self.in_flight.keys().copied()))
     }
@@ -113,7 +113,8 @@ impl State {
         marks.find(|(_, mark)| **mark == Mark::Unread).map(|(offsets, _)| offsets.clone())
     }
 
-    /// The offset after the last one that the queue has read, skipped, redriven or discarded in a source partition.
+    /// How far the queue has got in a partition: the offset after the last one that it has read or skipped. In a
+    /// dead-letter partition, it is the offset after the last one that an operator has sent back or discarded.
     pub fn known_end(&self, source: SourceIndex) -> Offset {
         let last = self.sources.get(source.place()).and_then(|source| source.marks.last_range_value());
         last.map_or(Offset::ZERO, |(offsets, _)| if offsets.end == Offset::MAX { offsets.start } else { offsets.end })
@@ -143,7 +144,7 @@ impl State {
         self.timers.first()
     }
 
-    /// The records under one lease, in FIFO order.
+    /// The records under one lease, in delivery order.
     pub fn leased(&self, number: u64) -> impl Iterator<Item = Address> {
         self.by_lease.range((number, 0)..=(number, u64::MAX)).map(|(_, address)| *address)
     }
@@ -255,7 +256,8 @@ impl State {
         Ok(())
     }
 
-    /// Adds an in-flight record. Serial numbers must increase, so a checkpoint adds its records in that order.
+    /// Starts tracking a record as in flight (leased, awaiting a retry or being dead-lettered). Records must be added
+    /// in ascending order of `InFlight::serial`.
     fn add(&mut self, address: Address, in_flight: InFlight) -> Result<(), InvalidEvent> {
         self.check(address)?;
         require((self.next_serial..u64::MAX).contains(&in_flight.serial), "a serial is used twice")?;

@@ -60,8 +60,8 @@ pub(super) enum FifoId {
     /// The FIFO of one record key, identified by the hash of the topic and the key. Only one worker at a time can lease
     /// records from it, which keeps them in order.
     Key(NonZeroU64),
-    /// Records that need no particular order. `is_due` marks the FIFO of delayed and retried records, which are
-    /// delivered before the others.
+    /// A list of records with the same partition and priority, which need no ordering by key. Delayed and retried
+    /// records have a separate list, with `is_due` set, which is delivered first.
     Unordered { source: SourceIndex, priority: Priority, is_due: bool },
 }
 
@@ -136,7 +136,7 @@ impl InFlight {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// The record is delivered when it is first in its FIFO.
+    /// The record can be delivered as soon as it reaches the front of its delivery list (FIFO).
     Ready,
     Leased {
         length_ms: u32,
@@ -187,8 +187,10 @@ pub(super) struct Lease {
     pub(super) request: Option<u128>,
 }
 
-/// Whether a queue has read a range of offsets or has yet to read it. In the dead-letter partition, a range has no mark
-/// until an operator sends it back for redelivery (`Unread`) or discards it (`Read`).
+/// Whether a queue has read a range of offsets or has yet to read it.
+///
+/// Dead letters start with no mark. They become `Unread` if an operator asks for their redelivery, and `Read` if the
+/// operator discards them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Mark {
     Unread,

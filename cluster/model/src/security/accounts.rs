@@ -31,8 +31,8 @@ const PRINCIPAL_TOKEN_BYTES_MAX: usize = 64 << 20;
 const TOKEN_BYTES_MAX: usize = 512 << 20;
 /// The maximum length of a chain in which each token has minted the next.
 const GENERATIONS_MAX: usize = 8;
-/// The maximum number of outstanding tickets (credentials for a single URL path) for a token that may not create other
-/// tokens.
+/// The maximum number of tickets (credentials for a single URL path) that one token may have outstanding. It applies to
+/// tokens that lack the permission to create other tokens.
 const TICKETS_MAX: usize = 16;
 /// The maximum number of expired tokens that are removed when a token is created.
 const REMOVALS_MAX: usize = 100;
@@ -96,15 +96,18 @@ pub enum AccountRejection {
     OriginRevoked,
     /// The cluster has already restored the accounts of a different backup.
     #[error(
-        "cannot import the accounts: the cluster has restored accounts before; another backup could bring back keys \
-         that were revoked since"
+        "cannot import the accounts: the cluster has restored accounts before, and importing a second backup could \
+         reactivate revoked keys"
     )]
     ImportedBefore,
     /// A restore has skipped some of the backup's account entries, which must be imported in order.
     #[error("cannot import the accounts: earlier entries of the backup are missing; start again with `first` = 0")]
     ImportHasGap,
     /// The chain in which each token has created the next would be longer than `GENERATIONS_MAX`.
-    #[error("a chain of minted tokens is limited to {GENERATIONS_MAX} tokens; mint from one earlier in the chain")]
+    #[error(
+        "cannot create the token: a chain in which each token creates the next is limited to {GENERATIONS_MAX} \
+         tokens; authenticate with a token from earlier in the chain"
+    )]
     TooManyGenerations,
     /// The tokens take too much memory.
     #[error(
@@ -199,8 +202,8 @@ impl Accounts {
         self.token(TokenId::of(hash)).filter(|token| token.hash == *hash)
     }
 
-    /// Whether the credentials behind an identity are still valid: `token` still exists, and the user's password still
-    /// has the salt `password`. `None` skips a check.
+    /// Whether the token or password with which a client authenticated is still valid. The token must still exist. The
+    /// password must be unchanged, which is checked by comparing its salt. An argument of `None` skips that check.
     pub fn has_origin(&self, principal: &Principal, token: Option<TokenId>, password: Option<Salt>) -> bool {
         let salt = || Some(self.user(principal)?.password.as_ref()?.salt);
         token.is_none_or(|id| self.token(id).is_some()) && (password.is_none() || password == salt())

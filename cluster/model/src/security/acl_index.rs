@@ -107,7 +107,8 @@ impl AclIndex {
         self.covering(principal, resource, visit);
     }
 
-    /// Visits the ACLs of a principal that match all names that begin with the name of `prefix`.
+    /// Visits a principal's ACLs that apply to every resource whose name starts with `prefix`. For the prefix
+    /// `orders.eu`, a prefixed ACL on `orders` is one of them.
     pub(super) fn covering<'i>(&'i self, principal: &Principal, prefix: Resource<'_>, mut visit: impl FnMut(&'i Acl)) {
         self.at(&key(principal, prefix.resource_type, PatternType::Literal, ANY_NAME)).iter().for_each(&mut visit);
         let whole = key(principal, prefix.resource_type, PatternType::Prefixed, prefix.name);
@@ -127,7 +128,8 @@ impl AclIndex {
         }
     }
 
-    /// The ACLs of a principal whose names begin with the name of `prefix`.
+    /// A principal's ACLs whose resource names start with `prefix`. For the prefix `orders`, an ACL on `orders.eu` is
+    /// one of them.
     pub(super) fn below<'i>(
         &'i self,
         principal: &Principal,

@@ -125,8 +125,8 @@ pub struct AuditedRequest {
 }
 
 impl AuditedRequest {
-    /// `describe` returns the event's fields for a successful request, as a JSON object. Its argument is the token that
-    /// the change creates, if any.
+    /// Creates the audit context of a request. `describe` builds the audit event's fields as a JSON object, assuming
+    /// that the request succeeds. It is passed the id of the token that the request creates, if any.
     pub fn new(kind: AuditKind, describe: impl Fn(Option<TokenId>) -> Value + Send + Sync + 'static) -> Self {
         Self { kind, describe: Box::new(describe), is_recorded: AtomicBool::new(false) }
     }
@@ -192,8 +192,8 @@ impl Refusals {
 }
 
 impl AuditQueue {
-    /// Queues the audit event that `encode` returns. The event is counted as dropped instead if the queue for its kind
-    /// has reached `QUEUED_BYTES_MAX`, or if it is a denial and `source` has reached its limit of denials for this
+    /// Queues the audit event that `encode` returns. The event is dropped and counted if the queue for its kind is full
+    /// (`QUEUED_BYTES_MAX`). An event for a denied request is also dropped if `source` has caused too many in this
     /// second.
     pub fn push(&self, kind: AuditKind, source: &str, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
         let mut state = self.state.lock();

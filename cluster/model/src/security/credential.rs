@@ -23,7 +23,8 @@ pub struct Credential {
     /// When the expired token may be deleted from the metadata. After this time, its absence does not prove that it was
     /// revoked.
     pub removed_at: Option<Timestamp>,
-    /// A metadata version that is recent enough to contain the credential or its revocation.
+    /// The metadata version at which the credential was seen. A node with older metadata may not know the credential
+    /// yet, and must not conclude that it was revoked.
     pub version: u64,
 }
 

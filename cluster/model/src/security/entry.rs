@@ -73,8 +73,8 @@ pub struct ImportProgress {
 }
 
 impl AccountEntry {
-    /// Whether an entry imported from a backup has a well-formed principal, no control characters in an ACL name, and
-    /// no more password hash iterations than the cluster uses. Entries come from clients, so they must be validated.
+    /// Validates an entry that a client imports from a backup. Its principal must be well-formed. An ACL's name must
+    /// have no control characters. A password hash must not use more iterations than the cluster does.
     pub fn is_valid(&self) -> bool {
         let is_principal = |principal: &Principal| Principal::parse(principal.name()).is_some();
         match self {

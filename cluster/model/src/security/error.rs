@@ -11,7 +11,7 @@ use super::quota::QuotaKind;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialFault {
     /// The request has no credential.
-    #[error("this needs a credential: send 'Authorization: Bearer TOKEN'")]
+    #[error("this request needs a credential: send 'Authorization: Bearer TOKEN'")]
     Missing,
     /// The credential is unknown or incorrect.
     #[error("the credential is not valid")]

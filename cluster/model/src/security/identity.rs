@@ -57,8 +57,8 @@ pub struct Identity {
     pub token: Option<TokenId>,
     /// The salt of the password that was used. Changing the password invalidates this identity.
     pub password: Option<Salt>,
-    /// For an identity with neither a token nor a password, the user's creation time. Deleting that user invalidates
-    /// the identity.
+    /// When the user was created, so that deleting or recreating the user invalidates this identity. Set only if the
+    /// client authenticated with neither a token nor a password.
     pub user_since: Option<Timestamp>,
     /// When the identity expires; `None` if it never does.
     pub expires_at: Option<Timestamp>,

@@ -103,9 +103,11 @@ pub struct Logins {
 }
 
 impl Logins {
-    /// Decides how to handle a password guess. The guess counts as a failure until [`Logins::remember`] is called, so a
-    /// client gains nothing by disconnecting before the check. Repeating the last guess is not counted, because one
-    /// client's connections all send the same password.
+    /// Decides whether a password login is accepted from the cache, must be hashed, or is throttled.
+    ///
+    /// The attempt counts as a failure until [`Logins::remember`] reports success, so disconnecting early does not
+    /// avoid the limit. Repeating the previous password is not counted again, because one client's connections all send
+    /// the same one.
     pub fn attempt(&mut self, login: &Login, guess: &Fingerprint, now: Duration) -> Attempt {
         if now >= self.next_sweep {
             self.counters.retain(|_, counter| counter.end > now);

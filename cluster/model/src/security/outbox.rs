@@ -14,7 +14,8 @@ use super::principal::Principal;
 /// The size limits for the events of one kind: in total, and per principal.
 const KIND_BYTES_MAX: usize = 64 << 20;
 const OWNER_BYTES_MAX: usize = 8 << 20;
-/// The maximum size of one event. An event that the audit topic rejected would block all later events.
+/// The maximum size of one audit event. Without this limit, an event too large for the audit topic would block all
+/// later events.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 /// The estimated memory of an event, excluding its JSON.
 const ENTRY_BYTES: usize = 256;

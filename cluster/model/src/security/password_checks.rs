@@ -21,8 +21,8 @@ use crate::tasks::run_blocking;
 
 /// The maximum number of passwords waiting to be hashed for one user at one address, or for one administrator.
 const WAITING_MAX: usize = 64;
-/// The limits on waiting password checks: per address, per site (an IPv4 address or an IPv6 /48 network), and in total.
-/// The connection limit does not bound them, because an audited request continues after its connection closes.
+/// The maximum number of waiting password checks from one client address. The next constants set the limits per network
+/// (an IPv4 address or an IPv6 /48) and per node.
 const ADDRESS_CHECKS_MAX: usize = 256;
 const SITE_CHECKS_MAX: usize = 1_024;
 const CHECKS_MAX: usize = 16_384;

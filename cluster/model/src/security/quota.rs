@@ -147,8 +147,8 @@ impl Meter {
 /// order means that their locks are always taken in the same order.
 pub type MeterChain = Arc<[Arc<Meter>]>;
 
-/// Counts a request in all meters, or in none. If `holds` is set, the request counts as in flight until the result is
-/// dropped.
+/// Checks a request against all of the caller's quotas, and counts it only if they all allow it. If `holds` is set, the
+/// request also counts against the concurrency quotas until the result is dropped.
 ///
 /// # Errors
 /// The quota that requires the longest wait, and that wait.
@@ -227,10 +227,10 @@ pub fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes:
     Duration::from_nanos(latest.saturating_sub(now.saturating_add(BURST)))
 }
 
-/// Decides when background work for a user, such as a push, may continue under the user's quota.
+/// Decides when background work for a user, such as a webhook delivery, may continue under the user's quota.
 ///
-/// The work normally waits until the user's *debt*, the time needed to get back within the quota, is zero. Clients that
-/// retry at exactly that moment would starve it, so it also continues after twice the initial debt plus one second.
+/// The work normally waits until the user is back within the quota. The user's own clients could keep that from ever
+/// happening, so the wait is capped at twice its initial estimate plus one second.
 #[derive(Debug, Default)]
 pub struct QuotaWait {
     deadline: Option<Instant>,

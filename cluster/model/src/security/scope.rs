@@ -60,7 +60,9 @@ impl WriteRule {
         // Ignore case, as HTTP clients and people do when they read header names.
         let own = |name: &str| self.headers.keys().find(|own| own.eq_ignore_ascii_case(name));
         if let Some(name) = header_names.find_map(own) {
-            return Err(format!("the node sets the header '{name}' for this token, so a record cannot have it"));
+            return Err(format!(
+                "the node sets the header '{name}' for this token automatically; remove that header from the record"
+            ));
         }
 
         match &self.key {

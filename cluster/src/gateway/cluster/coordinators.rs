@@ -10,8 +10,9 @@ use tidegate_types::{GroupId, NodeId, PartitionIndex};
 use crate::gateway::Gateway;
 
 impl Gateway {
-    /// The node that coordinates a group or a transactional id; `None` while there is none. The internal topic is
-    /// created at the first use. An invalid name has a coordinator too, which refuses its requests.
+    /// Returns the node that coordinates a group or a transactional id, or `None` while there is none. Creates the
+    /// coordinators' internal topic on first use. The name is not validated here; the coordinator rejects an invalid
+    /// name later.
     ///
     /// # Errors
     /// [`Error::Access`] without `describe` on the resource, or why the topic was not created.

@@ -56,15 +56,16 @@ pub struct PartitionElection {
 pub enum ElectionOutcome {
     /// The requested leader was elected.
     Elected,
-    /// The partition was already led by its preferred replica or, for an unclean election, already had a leader.
+    /// No election was needed. In a preferred election, the preferred replica was already the leader. In an unclean
+    /// election, the partition already had a leader.
     NotNeeded,
     /// The preferred replica could not be elected or, for an unclean election, no replica could.
     NotAvailable,
 }
 
 impl Gateway {
-    /// Elects leaders for the given partitions, or for all partitions if none are given. In that case, the result omits
-    /// partitions that needed no election.
+    /// Elects leaders for the given partitions. If none are given, checks all partitions and returns only those that
+    /// needed an election.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or a quorum error.

@@ -130,8 +130,8 @@ impl Gateway {
         join_all(all.into_iter().map(lag)).await.into_iter().flatten().collect()
     }
 
-    /// Returns a group's committed offsets for export. If a log was truncated below a committed offset, that offset is
-    /// lowered now, because the export has no leader epoch with which to detect the truncation later.
+    /// Returns a group's committed offsets for export. If a log was truncated below a committed offset, the truncation
+    /// point is returned instead. This cannot be corrected later, because the export contains no leader epochs.
     ///
     /// # Errors
     /// As [`Gateway::describe_group`].
@@ -146,7 +146,8 @@ impl Gateway {
         Ok(offsets)
     }
 
-    /// Commits offsets atomically, either for a member that presents its cursor or for a group without members.
+    /// Commits a group's offsets atomically. A member identifies itself with the cursor (the token with its epoch and
+    /// positions) from its last response. Without a cursor, the group must have no members.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::Invalid`] for an offset after the end of its

@@ -61,9 +61,9 @@ impl Gateway {
         }
     }
 
-    /// Checks that the caller may describe the topics that a classic consumer subscribes to. The check runs at join
-    /// time, because the coordinator may later assign these topics itself, without knowing the caller. A subscription
-    /// that cannot be decoded needs no check, because the coordinator assigns nothing for it.
+    /// Checks that a consumer joining with the classic protocol may describe its subscribed topics. The coordinator may
+    /// later assign these topics without checking permissions. A subscription that cannot be decoded is skipped,
+    /// because the coordinator assigns nothing for it.
     async fn authorize_subscriptions(&self, protocols: &[ClassicProtocol]) -> Result<(), Error> {
         let image = self.metadata().image;
         for protocol in protocols {
@@ -76,7 +76,7 @@ impl Gateway {
         Ok(())
     }
 
-    /// Returns the assignment of a classic member. Waits until the leader has sent it.
+    /// Handles `SyncGroup`: waits until the group leader has sent the assignments, and returns this member's.
     ///
     /// # Errors
     /// [`Error::Member`], [`Error::Overloaded`], and write errors.

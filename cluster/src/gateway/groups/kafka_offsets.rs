@@ -26,8 +26,9 @@ const COMMIT_BYTES_MAX: usize = 4 << 20;
 const RECORD_BYTES: usize = 100;
 
 impl Gateway {
-    /// Commits offsets, or makes them pending in the open transaction of `client`. Returns the rejected partitions,
-    /// with [`Error::Invalid`] for metadata that is too long.
+    /// Commits a Kafka consumer's offsets. If `client` names a transactional producer, they take effect only when its
+    /// transaction commits. Returns the rejected partitions, each with its error, such as [`Error::Invalid`] for
+    /// metadata that is too long.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the commit as a whole is too large, or the reason why the member or transaction was

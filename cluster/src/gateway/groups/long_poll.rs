@@ -14,8 +14,8 @@ use crate::gateway::Gateway;
 
 /// How long one request to a group coordinator on another node waits for a change that affects the polling member.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
-/// How long a notification that a poll has ended is assumed to take to reach the group coordinator. If it must arrive
-/// sooner, the sender waits for the coordinator's response.
+/// The time allowed for a "poll has ended" message to reach the group coordinator. The message is normally sent without
+/// waiting. If its deadline is closer than this, the sender waits for the coordinator's response.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
 
 /// When dropped, tells the coordinator that the client disconnected during a poll, which starts the member's session
@@ -25,7 +25,7 @@ pub(super) struct DisconnectGuard<'c> {
     pub(super) coordinator: &'c PartitionRef,
     pub(super) group: &'c GroupId,
     pub(super) member: &'c MemberId,
-    /// The number by which the coordinator identifies this poll.
+    /// The number that identifies this poll among the member's requests to the group coordinator.
     pub(super) call: Option<u64>,
 }
 
@@ -33,9 +33,9 @@ impl DisconnectGuard<'_> {
     /// Tells the coordinator to start the member's processing timeout, the time allowed for handling the polled
     /// records.
     ///
-    /// Normally this does not wait for a response. At `idle_at`, however, the coordinator persists the shorter session
-    /// timeout for the member, which would apply after a failover. If that time is near or past, this waits until the
-    /// processing timeout is persisted again.
+    /// `idle_at` is when the coordinator would store the shorter session timeout for the member instead. If that time
+    /// is at most a second away, this waits for the coordinator's response, so that a failover cannot leave the member
+    /// with the shorter timeout.
     ///
     /// # Errors
     /// [`Error::Member`], and write errors. The records must then not be returned to the member.
@@ -54,7 +54,7 @@ impl DisconnectGuard<'_> {
         self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, timeout })
     }
 
-    /// Waits until the member's state may have changed on the coordinator.
+    /// Waits until the group coordinator signals a possible change for the polling member, such as a new assignment.
     pub(super) async fn until_news(&self, news: Option<watch::Receiver<()>>) {
         if let Some(mut news) = news {
             // A dropped sender means that the member was removed, which the next coordinator call reports.

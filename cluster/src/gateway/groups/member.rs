@@ -25,7 +25,8 @@ pub struct GroupMember {
     pub assignment: Vec<MemberPosition>,
     /// The partitions whose commit or seek was ignored because they are not assigned to the member.
     pub rejected: Vec<TopicPartition>,
-    /// The gaps from retention, compaction or truncation that must be reported to the member.
+    /// The offset ranges that the member missed because of retention, compaction or truncation. They are reported to
+    /// the client.
     pub gaps: Vec<Gap>,
     /// What the member has subscribed to.
     pub subscription: GroupSubscription,
@@ -83,7 +84,8 @@ impl GroupMember {
         self.rejected.extend(foreign);
     }
 
-    /// Adds to `gaps` the records and tombstones that were removed from the logs while the member waited for `fetched`.
+    /// Records in `gaps` the offset ranges that were deleted from the logs while this poll was waiting, so that the
+    /// member is told what it missed.
     pub(super) fn note_gaps(&mut self, fetched: &[Fetched], image: &MetadataImage) {
         let starts: BTreeMap<_, _> = fetched.iter().map(|fetched| (&fetched.partition, fetched.start)).collect();
         for at in &mut self.assignment {

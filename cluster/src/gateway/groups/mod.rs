@@ -76,8 +76,10 @@ async fn read(log: &mut Subscription, limits: FetchLimits) -> Result<Vec<Fetched
 }
 
 impl Gateway {
-    /// Adds a member to a group, which need not exist yet. With a cursor, an existing member keeps its partitions and
-    /// changes its subscription. Without a cursor, the member can replace an active member with the same instance id.
+    /// Adds a member to a group, which need not exist yet.
+    ///
+    /// An existing member can change its subscription and keep its partitions by sending its cursor (the token with its
+    /// epoch and positions). A join without a cursor can replace an active member with the same instance id.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::Member`], [`Error::LeaderUnavailable`], and write errors.
@@ -158,9 +160,11 @@ impl Gateway {
         self.call(group, member, cursor, poll).await
     }
 
-    /// Removes a member, and returns whether it existed. Its partitions are reassigned immediately or, with
-    /// `keeps_partitions`, only if it does not return within its session timeout. If a cursor is given, its positions
-    /// are committed first.
+    /// Removes a member from its group, and returns whether it existed. If the member sends a cursor with its
+    /// positions, they are committed first.
+    ///
+    /// The member's partitions are normally reassigned immediately. With `keeps_partitions`, they stay reserved for it
+    /// until its session timeout expires.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`], and write errors.
@@ -215,8 +219,8 @@ impl Gateway {
         self.current_logs(owned.collect(), known).await
     }
 
-    /// Returns the state of the given logs. A log counts as unavailable if the member has read it in a later leader
-    /// epoch than this node knows.
+    /// Fetches the offsets and leader epochs of a member's partitions. A partition counts as unavailable if the member
+    /// has already seen a later leader epoch than this node knows.
     async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
         let epoch =
             |at: &TopicPartition| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch;
@@ -250,8 +254,8 @@ impl Gateway {
         Ok(known)
     }
 
-    /// Runs a heartbeat or poll. The futures before and after the wait are boxed, so that a waiting request stays
-    /// small.
+    /// Handles a group member's heartbeat or poll request. Its inner futures are boxed, so that a waiting request uses
+    /// little memory.
     async fn call(
         &self,
         group: &GroupId,

@@ -27,20 +27,21 @@ pub enum GroupProgress {
     Member {
         group: GroupId,
         member: MemberId,
-        /// The member's positions before the processed records. The commit fails if the group has already committed
-        /// beyond them, or still has unread records before them.
+        /// The member's positions before it processed the records. The commit fails if the group has already committed
+        /// later offsets. It also fails if it would skip unread records before these positions.
         from: GroupCursor,
         /// The member's positions after the processed records, which become the committed offsets.
         to: GroupCursor,
-        /// Whether the records before `from` also count as processed. The caller must then ensure that none of them was
-        /// processed in a transaction that failed.
+        /// Whether the commit also covers uncommitted records before the start position `from`. Set this only if none
+        /// of those records was processed in a transaction that failed.
         is_cumulative: bool,
     },
     /// Commits explicit offsets for a group that has no members.
     Offsets {
         /// The group, which need not exist.
         group: GroupId,
-        /// The offsets to commit. A conditional commit treats a partition without a committed offset as being at 0.
+        /// The offsets to commit. If a commit names an expected current offset, a partition that has no committed
+        /// offset counts as being at 0.
         commits: Vec<OffsetCommit>,
     },
 }
@@ -86,12 +87,12 @@ impl Gateway {
         Ok(PreparedOffsets { coordinator: self.coordinator(&group).await?, group, offsets })
     }
 
-    /// Writes a transaction's offsets as pending, and returns when the write is acknowledged. The caller applies the
-    /// timeout.
+    /// Writes the group offsets that take effect when a transaction commits, and waits for the write's acknowledgement.
+    /// The caller applies the timeout.
     ///
-    /// The write expects the group's committed offset to equal the member's starting position. The two can differ
-    /// harmlessly, because members skip transaction markers, aborted records and deleted records without committing. If
-    /// only those lie between them, the write is retried with the committed offset as the expected value.
+    /// The write is rejected unless the group's committed offset equals the position at which the member started
+    /// processing. If only transaction markers, aborted records or deleted records lie between the two, no record would
+    /// be skipped. The write is then retried starting from the committed offset.
     pub(crate) async fn write_offsets(
         &self,
         prepared: PreparedOffsets,
@@ -143,8 +144,8 @@ impl Gateway {
         Ok(false)
     }
 
-    /// Returns `cursor` reset to the committed offsets, for the partitions that the member still owns. Pending offsets
-    /// are ignored, because a poll with the result would commit them even if their transaction aborted.
+    /// Rewinds a member's positions in `cursor` to the group's committed offsets, for the partitions that the member
+    /// still owns. Offsets from open transactions are ignored, because those transactions may still abort.
     ///
     /// # Errors
     /// A missing permission, or [`Error::LeaderUnavailable`].
@@ -172,7 +173,8 @@ impl Gateway {
         Ok(GroupCursor { presented: cursor.presented, positions, origins: BTreeMap::new() })
     }
 
-    /// Builds a commit for each partition in which `to` has advanced, conditional on the position in `from`.
+    /// Builds an offset commit for each partition in which the member advanced between `from` and `to`. Each commit
+    /// expects the group's committed offset to equal the position in `from`.
     async fn offsets_between(
         &self,
         member: MemberId,

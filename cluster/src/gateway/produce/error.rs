@@ -69,7 +69,8 @@ pub enum ProduceError {
         /// The bytes that a partition can queue, [`tidegate_types::Limits::partition_in_flight_bytes`].
         limit: usize,
     },
-    /// Batches that must keep their offsets, as in a restore, do not follow the expected offset or overlap each other.
+    /// Batches that keep their original offsets, as in a restore, are out of order: they overlap, or do not follow the
+    /// request's expected offset.
     #[error("{0}")]
     CopiesOutOfPlace(BatchError),
     /// The request uses two deduplication methods at once: a batch's producer id and an `Idempotency-Key`.

@@ -86,8 +86,9 @@ impl Gateway {
         Ok(WritableTopic(topic))
     }
 
-    /// Validates and queues batches, and returns their results in order. A batch with an error is not written. Each
-    /// batch holds the `memory` permit until it is written.
+    /// Validates a Kafka produce request's batches and queues them for writing. Returns one result per batch, in
+    /// request order. A batch with an error is not written. Each queued batch holds the `memory` permit until it is
+    /// written.
     pub async fn produce_in_order(
         &self,
         sent: Vec<SentBatch>,

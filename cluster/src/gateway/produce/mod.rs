@@ -57,8 +57,8 @@ pub struct Produce<'g> {
     /// The caller's identity, if its token's scope restricts which records it may write or read.
     identity: Option<Arc<Identity>>,
     parts: Vec<Part<'g>>,
-    /// Maps a partition index to the position of that partition's batch builder in `parts`. It stays empty while the
-    /// request has only one partition. An entry of 0 means either the first builder or no builder yet.
+    /// For each partition, the index of its batch builder in `parts`. Partitions without a builder also have the value
+    /// 0. The vector stays empty while the request writes to only one partition.
     places: Vec<u32>,
     /// The partition of each record. Incomplete if the request is certain to be rejected (`is_final`).
     records: Vec<RecordPlacement>,
@@ -69,9 +69,8 @@ pub struct Produce<'g> {
     errors: RecordErrors,
     /// The first error that applies to the request as a whole rather than to one record.
     refusal: Option<ProduceError>,
-    /// Whether the request is certain to be rejected, because it is invalid under any topic config. A request that
-    /// violates only the current config may be a retry of an earlier successful write, so it is first looked up in its
-    /// partitions.
+    /// Whether the request would be invalid under any topic config. If so, it cannot be a retry of a successful write,
+    /// and is rejected without checking for one.
     is_final: bool,
 }
 
@@ -223,9 +222,9 @@ impl<'g> Produce<'g> {
         Ok(())
     }
 
-    /// The maximum number of records in the request, if a partition's records may be split into several batches; `None`
-    /// if they may not. A request with sequence numbers is never split, because a partition remembers only a producer's
-    /// last few batches.
+    /// The request's limit on records if it may be split into several batches per partition, or `None` if it may not be
+    /// split. Requests with sequence numbers are never split, because a partition deduplicates only a producer's last
+    /// few batches.
     fn divisible_records(&self) -> Option<usize> {
         self.options.divisible_records.filter(|_| !matches!(self.options.identity, RequestIdentity::Sequence { .. }))
     }
@@ -319,9 +318,10 @@ impl<'g> Produce<'g> {
         })
     }
 
-    /// Returns the partition and producer sequences under which an earlier attempt of this request would be stored, for
-    /// use if its `expected_offset` check fails. `None` on a single node, or if the request names no partition or is
-    /// not deduplicated.
+    /// Returns the partition and producer sequences with which to look up an earlier attempt of this request. The
+    /// lookup runs if the request's `expected_offset` check fails.
+    ///
+    /// Returns `None` in a single-node cluster, and for a request that names no partition or is not idempotent.
     fn first_attempt(&self, sequences: &[BatchSequences]) -> Option<Box<FirstAttempt>> {
         let broker = Some(self.gateway.broker.clone()).filter(|broker| !broker.leaders().is_alone())?;
         let sequences = sequences.first().filter(|sequences| !sequences.is_empty())?.clone();
@@ -441,8 +441,8 @@ impl<'g> Produce<'g> {
         Ok(timestamp.millis())
     }
 
-    /// Checks size limits after a record was added to a batch of `before` bytes. This is needed when the body size does
-    /// not bound the encoded size: the request may be split, or the token's scope adds data to each record.
+    /// Checks the request's memory limit and the batch size limit after a record was added. `place` is the batch's
+    /// index in `parts`, and `before` is its previous size in bytes.
     fn check_growth(&mut self, place: usize, before: usize) -> Result<(), ProduceError> {
         let bytes = self.parts[place].set.bytes();
         // Small records, and headers that each record repeats, take far more memory than in the request.

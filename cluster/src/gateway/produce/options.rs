@@ -20,9 +20,8 @@ pub struct ProduceOptions {
     /// For a streamed request that is written in several appends, the index of this append's first record. Each append
     /// is deduplicated separately.
     pub piece: u64,
-    /// If set, overrides the maximum number of records, and allows a partition's records to be split into several
-    /// batches that are written together. `None` means [`tidegate_types::Limits::records_per_request`] and one batch
-    /// per partition.
+    /// If set, the request may have up to this many records, and may be split into several batches per partition. If
+    /// `None`, the limit is [`tidegate_types::Limits::records_per_request`], and each partition gets one batch.
     pub divisible_records: Option<usize>,
     /// The partition to which all records are written, if the request names one.
     pub partition: Option<PartitionIndex>,
@@ -55,8 +54,9 @@ pub struct KeyRouting {
 }
 
 impl KeyRouting {
-    /// Returns the partition counts with which a request's records are routed, or `None` if it has no idempotency key
-    /// or names its partition. If the key was not looked up, the topic's original partition count is used.
+    /// Determines over how many partitions a request with an idempotency key spreads its records. Uses
+    /// `options.routing` if it is set, and otherwise the partition count with which the topic was created. Returns
+    /// `None` if the request has no idempotency key or names its partition.
     pub(super) fn of(topic: &Topic, options: &ProduceOptions) -> Option<Self> {
         let first = topic.growth.first().unwrap_or(topic.partition_count());
         options.routed_key().map(|_| options.routing.unwrap_or(Self { known: first, used: first }))
@@ -81,14 +81,15 @@ impl ProduceOptions {
     }
 }
 
-/// Finds the partition count with which a request with an `Idempotency-Key` was first written, so that a retry sends
-/// each record to the same partition.
+/// Sends a retry with an `Idempotency-Key` to the same partitions as its first attempt, even if partitions were added
+/// in between.
 ///
-/// After partitions were added, the gateway looks up the key in the old partitions. Once a partition has replied, it
-/// rejects new requests from gateways that still use the old count. A first attempt that is still in flight is
-/// therefore either found or rejected.
+/// The gateway looks up the key in the old partitions to learn which partition count the first attempt used. After this
+/// lookup, those partitions reject new requests that use the old count, so a delayed first attempt cannot create
+/// duplicates.
 impl Gateway {
-    /// Fills in the routing of a request that has an `Idempotency-Key` and names no partition. Call this before
+    /// Sets `options.routing` so that a retry reaches the same partitions as its first attempt, even if partitions were
+    /// added. This applies to requests that have an `Idempotency-Key` and name no partition. Call this before
     /// [`Gateway::produce`].
     ///
     /// # Errors
@@ -109,7 +110,8 @@ impl Gateway {
         Ok(options)
     }
 
-    /// Returns which of the `earlier` partition counts an idempotency key was written with, if any.
+    /// Looks for an earlier request with this idempotency key, and returns how many partitions the topic had at that
+    /// time. `earlier` lists the topic's previous partition counts.
     async fn find_key(&self, topic: &Topic, earlier: &[u32], key: &str, piece: u64) -> Result<Option<u32>, Error> {
         let image = self.metadata().image;
         let id_with =

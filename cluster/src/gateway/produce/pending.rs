@@ -66,7 +66,8 @@ pub enum RetryBy {
 pub(super) enum State {
     /// The partitions are writing the records.
     Writing(Vec<(PartitionIndex, PendingAppend)>),
-    /// The partitions only look up the records, because the request is invalid now but may be a retry of a valid one.
+    /// The request failed validation, but may be a retry of a write that was valid earlier. The partitions are searched
+    /// for that write, and nothing new is written.
     Searching {
         broker: Broker,
         /// The partitions to ask, each with the producer sequences of the batches to look for.

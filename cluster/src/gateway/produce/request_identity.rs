@@ -80,14 +80,15 @@ impl RequestProducer {
         }
     }
 
-    /// Returns the hash of the content so far plus `field`, for use as a batch's sequence.
+    /// Hashes the request's content so far together with `field`. With an idempotency key, this hash is stored in place
+    /// of the batch's sequence number.
     pub(super) fn content_with(&self, field: &[u8]) -> i32 {
         let mut content = self.content.clone();
         content.iter_mut().for_each(|content| content.field(field));
         content.map_or(self.producer.sequence, ContentHash::finish)
     }
 
-    /// Returns the producer id, epoch and sequence for the content added so far.
+    /// Returns the producer id, epoch and sequence by which partitions recognise a retry of this request.
     pub(super) fn finish(&self) -> ProducerSequence {
         match &self.content {
             Some(content) => ProducerSequence { sequence: content.clone().finish(), ..self.producer },

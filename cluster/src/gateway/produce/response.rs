@@ -51,7 +51,7 @@ pub struct RecordPlacement {
 const LIMITS: FetchLimits =
     FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
 
-/// A retry must report the timestamps that the first attempt stored, which may differ from its own.
+/// Reads back the stored timestamps for a retried produce request, so that its response matches the first attempt's.
 impl Gateway {
     /// Adds the timestamps of records that an earlier request wrote. Records that no longer exist, or cannot be read
     /// now, get none.

@@ -50,7 +50,10 @@ impl Timing {
         if let Some(delay) =
             self.delay_ms.or(self.deliver_at.map(|due| due - time.latest.millis())).filter(|delay| *delay > hold_ms)
         {
-            let detail = format!("a delay of {delay} ms is longer than the topic's queue.hold.ms = {hold_ms}");
+            let detail = format!(
+                "a delay of {delay} ms is longer than the topic's queue.hold.ms = {hold_ms}; shorten the record's \
+                 delay, or raise that config"
+            );
             return broken(RecordRule::DelayTooLong, detail);
         }
         let expiry =

@@ -15,9 +15,9 @@ use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule};
 use crate::idempotence::{check_assigned, producer_of_key};
 
 impl Produce<'_> {
-    /// Adds concatenated, already encoded record batches for the partition named in the options. They get new offsets
-    /// and are otherwise unchanged, except that producer ids are removed unless `keeps_producers` is set. `check_value`
-    /// validates values that are marked as JSON.
+    /// Adds record batches that the client encoded itself, for the partition that the request names. The batches get
+    /// new offsets. Their producer ids are removed unless `keeps_producers` is set. `check_value` validates values that
+    /// are marked as JSON.
     ///
     /// # Errors
     /// [`ProduceError::TooMany`], [`ProduceError::Batch`], [`ProduceError::StoredRecords`],
@@ -110,8 +110,8 @@ impl Produce<'_> {
         }
     }
 
-    /// Rejects a producer id that was not assigned by `POST /v1/producers`. Also rejects a request with several batches
-    /// that uses a producer id, because the first batch could be written even though the second is rejected.
+    /// Validates the producer ids in client-encoded batches. An id must have been assigned by `POST /v1/producers`. A
+    /// request that uses one may contain only one batch, because several batches could be partly written.
     pub(super) fn check_batch_producers(&self) -> Result<(), Error> {
         match self.batches.sequences.iter().find(|(producer, _)| !producer.is_idempotency_key()) {
             None => Ok(()),
@@ -193,7 +193,7 @@ impl<'l> BatchReader<'l> {
 }
 
 impl RecordErrors {
-    /// Saves a stored record's validation error, and returns the violated rule.
+    /// Saves the validation error of a record in a client-encoded batch, and returns the violated rule.
     pub(super) fn keep(&mut self, stored: &StoredBatch, record: &Record<'_>, error: RecordError) -> &'static str {
         let rule = error.rule.name();
         let index = usize::try_from(record.offset.since(stored.header.first_offset())).unwrap_or(usize::MAX);

@@ -204,8 +204,8 @@ impl<'l> TopicRules<'l> {
         Some(BATCH_HEADER_BYTES + record.content_bytes()).filter(|bytes| *bytes > self.batch_bytes_max)
     }
 
-    /// Checks a record and returns the timestamp that it gets. [`limit_error`] covers the sizes of key and headers,
-    /// which are known when the record has been encoded.
+    /// Checks a record's timestamp, and that it has a key if the topic requires one. Returns the timestamp to store.
+    /// Key and header sizes are checked later, during encoding.
     pub(super) fn check(&self, has_key: bool, timestamp: Option<i64>) -> Result<Timestamp, RecordError> {
         let timestamp = timestamp.unwrap_or(self.now.millis());
         if !self.timestamps.contains(&timestamp) {
@@ -224,8 +224,8 @@ impl<'l> TopicRules<'l> {
         Ok(if self.replaces_timestamps { self.now } else { Timestamp::from_millis(timestamp) })
     }
 
-    /// Checks a record of a Kafka client. It may lack a timestamp, and only the size of its batch limits its key and
-    /// headers.
+    /// Validates a record from a Kafka client. Such a record may lack a timestamp, and is exempt from the node's size
+    /// limits on keys and headers.
     #[inline]
     pub(super) fn check_from_kafka(&self, record: &Record<'_>) -> Result<(), RecordError> {
         // Reject an encoding mark, because this path does not check the value against it and a restore would reject a

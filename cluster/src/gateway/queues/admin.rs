@@ -70,8 +70,9 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Switches a queue to the caller's new credential, if the queue runs as the same user and the request names the
-    /// same push endpoint and dead-letter topic.
+    /// Replaces the credential that a queue uses for webhooks and dead letters with the caller's, if the old one is no
+    /// longer valid or has been rotated. Both credentials must belong to the same user. The request must repeat the
+    /// queue's push settings and dead-letter topic.
     async fn renew_credential(&self, queue: &QueueDefinition, change: &QueueChange) -> Option<ChangedQueue> {
         let settings = &queue.settings;
         let requested = change.of_new(&queue.name).ok()?;
@@ -91,8 +92,8 @@ impl Gateway {
         self.put_queue(renewed, Some(settings), &change).await.ok().flatten()
     }
 
-    /// Whether the caller's token is a successor of the queue's token: newer, with the same scope and parent, and not
-    /// expiring sooner. This lets a queue switch tokens before a rotation revokes the old one.
+    /// Whether the caller's token can replace the token that the queue runs with, as in a token rotation. It must be
+    /// newer, have the same scope and parent token, and expire no sooner.
     fn has_next_token(&self, queue: &QueueDefinition) -> bool {
         let accounts = self.accounts();
         let old = queue.runs_as.as_ref().and_then(|it| accounts.token(it.credential.token?));
@@ -103,9 +104,9 @@ impl Gateway {
         })
     }
 
-    /// Checks the extra permission to create a queue: `alter_configs` on its name is required if the queue pushes
-    /// records or the caller has a scoped token. `read` is not enough for a scoped token, because the queue outlives
-    /// the token and delays retention.
+    /// Checks for `alter_configs` on a new queue's name, which is required in two cases. The first is a queue that
+    /// pushes records to a webhook. The second is a caller with a scoped (restricted) token, because the queue would
+    /// outlive the token and delay retention.
     fn authorize_creation(&self, name: &GroupId, settings: &QueueSettings) -> Result<(), Error> {
         if settings.push.is_some() || self.has_scope() {
             self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
@@ -143,7 +144,8 @@ impl Gateway {
         self.put_queue(queue, None, change).await
     }
 
-    /// Changes a queue. `push` is replaced as a whole. If a topic is removed, its unfinished records are skipped.
+    /// Changes a queue's settings. If the webhook settings (`push`) are given, they replace the old ones completely. If
+    /// a topic is removed from the queue, its unfinished records are skipped.
     ///
     /// # Errors
     /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order` or `filter`; otherwise as
@@ -273,17 +275,19 @@ impl Gateway {
         Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
     }
 
-    /// Forbids setting up pushes with a sign-in token, because pushes set up with a stolen token would survive its
-    /// revocation. Administrators are exempt because they could create a key anyway, and so are users of an identity
-    /// provider, who have no other credential.
+    /// Rejects an attempt to set up a webhook with a short-lived sign-in token. A thief could otherwise keep receiving
+    /// records after the token is revoked.
+    ///
+    /// Administrators are exempt, because they could create an API key anyway. Users of an external identity provider
+    /// are exempt, because they have no other credential.
     fn refuse_sign_in(&self) -> Result<(), Error> {
         let accounts = self.accounts();
         let sign_in = self.identity().token.and_then(|id| accounts.token(id)).filter(|token| token.is_sign_in());
         if sign_in.is_some_and(|it| it.parent.is_some() || it.password.is_some())
             && !self.may(Operation::Alter, Resource::CLUSTER)
         {
-            let detail = "pushes stop when their credential expires, so set them up with an API key or a password instead of a \
-                 sign-in token";
+            let detail = "a queue stops pushing when the credential that configured the push expires; use an API key \
+                          or a password instead of a sign-in token";
             return Err(AccessError::forbidden(detail).into());
         }
         Ok(())
@@ -368,8 +372,9 @@ impl Gateway {
     }
 }
 
-/// The credential that a queue uses on the caller's behalf. Sign-in tokens and identity provider tokens expire within
-/// hours, so the queue uses the key or password behind the token or, failing that, only its user.
+/// Returns a long-lived identity with which a queue can act for the caller. A sign-in or identity provider token
+/// expires within hours, so it is replaced by the API key or password that obtained it. If there is none, the queue
+/// acts as the token's user.
 fn lasting(caller: &Identity, accounts: &Accounts) -> Identity {
     match caller.token.map(|id| accounts.token(id)) {
         Some(Some(token)) if token.is_sign_in() => match token.parent.and_then(|id| accounts.token(id)) {

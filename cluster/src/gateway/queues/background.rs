@@ -130,8 +130,8 @@ impl Gateway {
         runs_as.map_or_else(|| self.clone(), |it| self.on_behalf_of(it.identity(), it.host))
     }
 
-    /// Returns a gateway for the queue's user, whose limits and quotas are charged for scanning the queue's topics. It
-    /// keeps working after the queue's credential expires, because workers use their own credentials.
+    /// Returns a gateway that counts a queue's background reads against the limits and quotas of the user that the
+    /// queue runs as. It keeps working after the queue's stored credential expires.
     pub(super) fn accounting_for(&self, queue: &QueueDefinition) -> Self {
         let Some(RunsAs { credential, groups, host, .. }) = queue.runs_as.clone() else { return self.clone() };
         self.on_behalf_of(Identity::new(Method::Token, credential.principal, groups, None), host)
@@ -143,7 +143,7 @@ impl Gateway {
         runs_as.is_some_and(|it| self.on_behalf_of(it.identity(), it.host).check_credential().is_err())
     }
 
-    /// Reports a queue's push status to its coordinator.
+    /// Reports the status of a queue's webhook deliveries to its coordinator.
     pub fn report_pushes(&self, queue: &QueueDefinition, status: PushStatus) {
         if let Ok(at) = self.coordinator_of_queue(queue) {
             let call = Call::Queue { id: queue.id, call: Box::new(QueueCall::ReportPush(status)) };
@@ -165,7 +165,7 @@ impl Gateway {
         self.change_queue(&queue.name, pause).await.map(drop)
     }
 
-    /// Calls a queue's coordinator if it is on this node. Pauses briefly before returning an error.
+    /// Sends a request to a queue's coordinator, which must run on this node. Pauses briefly before returning an error.
     pub(super) async fn call_own_queue(&self, queue: &QueueDefinition, call: QueueCall) -> Result<Reply, Error> {
         let call = Call::Queue { id: queue.id, call: Box::new(call) };
         let asked = async { self.broker.queues().call_local(&self.coordinator_of_queue(queue)?, call).await }.await;

@@ -139,8 +139,8 @@ impl Gateway {
         round
     }
 
-    /// Returns the dead-letter topic after checking the queue's permissions. The copies are then written as the node,
-    /// so that their idempotency keys do not depend on the queue's user.
+    /// Returns a queue's dead-letter topic after checking the permissions of the user that the queue runs as. The node
+    /// then writes the dead letters under its own identity, so that deduplication still works if that user changes.
     fn dead_letter_topic(&self, queue: &QueueDefinition, name: &TopicName) -> Result<Arc<Topic>, Error> {
         let runner = self.acting_for(queue);
         runner.authorize_reading(queue.settings.topics.iter().map(TopicName::as_str))?;

@@ -68,7 +68,7 @@ pub struct QueueDescription {
     /// The keys with the longest backlogs: each key's first record and its record count. Empty unless the caller may
     /// see the queue's records.
     pub longest_keys: Vec<(PeekedRecord, usize)>,
-    /// The status of push delivery.
+    /// The status of the queue's webhook (push) deliveries.
     pub push: Option<PushStatus>,
     /// The Kafka share consumers that read the queue.
     pub members: Vec<ShareMember>,
@@ -100,7 +100,7 @@ pub struct Peeked<R> {
 }
 
 impl Gateway {
-    /// The queues that the caller may describe and that `is_wanted` chooses, by name.
+    /// Lists the queues that pass `is_wanted` and that the caller may describe, ordered by name.
     pub async fn list_queues(&self, is_wanted: impl Fn(&QueueDefinition) -> bool) -> Vec<QueueOverview> {
         let image = self.metadata().image;
         let queues = image.queues.values().filter(|queue| self.sees_group(&queue.name) && is_wanted(queue));
@@ -276,7 +276,9 @@ impl Gateway {
         );
         if !queue.settings.topics.iter().all(|topic| self.sees_topic(topic.as_str())) {
             stalls.iter_mut().for_each(|stall| {
-                stall.detail = "the details require the describe permission on all of the queue's topics".to_owned()
+                stall.detail = "to see why the queue is stalled, you need the describe permission on all of the \
+                                queue's topics"
+                    .to_owned()
             });
         }
         if self.has_credential_ended(queue) {

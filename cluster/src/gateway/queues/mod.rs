@@ -74,14 +74,16 @@ impl Gateway {
         Ok(queue)
     }
 
-    /// Finds a queue, and checks that the caller may inspect and reposition its unfinished records and dead letters.
+    /// Finds a queue, and checks that the caller may administer its records: peek, seek, export, import, and redeliver
+    /// or discard dead letters. This needs `read` on the queue and its topics. Tokens that are restricted to certain
+    /// records are rejected.
     fn queue_to_manage(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
         self.refuse_record_rules("manage a queue")?;
         self.queue_to_work(name)
     }
 
-    /// Checks read permission on topics that the coordinator already reads for the queue, but that are still missing
-    /// from this node's copy of the queue definition.
+    /// Checks that the caller may read topics that were just added to a queue. The coordinator can deliver their
+    /// records before this node's metadata lists them in the queue's definition.
     fn authorize_sources(&self, queue: &QueueDefinition, sources: &SourceRefs) -> Result<(), Error> {
         let topics = sources.values().filter(|source| !source.has_dead_letters).map(|source| &source.of.topic);
         let mut unknown = topics.filter(|topic| !queue.settings.topics.contains(*topic)).peekable();
@@ -91,7 +93,8 @@ impl Gateway {
         }
     }
 
-    /// Whether [`Gateway::queue_to_manage`] would succeed. A missing permission is not audited.
+    /// Whether the caller may administer a queue's records, for example peek or seek. A denial is not written to the
+    /// audit log.
     fn may_manage(&self, queue: &QueueDefinition) -> bool {
         let topics = queue.settings.topics.iter().map(|topic| Resource::topic(topic.as_str()));
         let mut needed = topics.chain([Resource::group(queue.name.as_str())]);
@@ -112,7 +115,7 @@ impl Gateway {
         QueueCoordinator::partition_of(&metadata.image, queue).ok_or(Error::LeaderUnavailable)
     }
 
-    /// Calls the coordinator of a queue, on any node.
+    /// Sends a request to a queue's coordinator, on whichever node it runs.
     async fn call_queue(&self, queue: &QueueDefinition, call: QueueCall) -> Result<Reply, Error> {
         let call = Call::Queue { id: queue.id, call: Box::new(call) };
         match self.broker.queues().call(&self.coordinator_of_queue(queue)?, call).await {

@@ -38,8 +38,8 @@ pub struct QueuePosition {
 pub enum SeekTarget {
     /// The same starting point in every partition of one topic, or of all the queue's topics.
     Start(QueueStart, Option<TopicName>),
-    /// An explicit position for each partition. A position in the dead-letter topic discards the dead letters that it
-    /// marks as finished.
+    /// An explicit position for each partition: the next offset to read, and the unfinished ranges before it. In the
+    /// dead-letter topic, earlier dead letters outside those ranges are discarded.
     Positions(Vec<QueuePosition>),
 }
 
@@ -234,7 +234,8 @@ fn check_ranges(position: &QueuePosition) -> Result<(), Error> {
         return Ok(());
     }
     let detail = format!(
-        "the open ranges of {} (unfinished offsets) must be ascending, and end before next_offset",
+        "invalid queue position for {}: the ranges of unfinished offsets (`open`) must be ascending, and end before \
+         next_offset",
         position.partition
     );
     Err(violation("/positions", "not-ascending", detail))

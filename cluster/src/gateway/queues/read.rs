@@ -40,11 +40,12 @@ pub(super) mod header {
     pub(crate) const TIMESTAMP: &str = "tg-timestamp";
     pub(crate) const ALL: [&str; 9] = [TOPIC, PARTITION, OFFSET, QUEUE, DELIVERIES, MESSAGE, REASON, ID, TIMESTAMP];
 
-    /// The [`REASON`] of a dead letter that reports lost records instead of containing a record.
+    /// The value of the [`REASON`] header in a dead letter that is only a notice that the queue has lost records.
     pub(crate) const LOST: &str = "lost";
 }
 
-/// A record of a queue. A dead letter appears as the original record plus the dead-letter headers.
+/// A record as a queue delivers it. A record from the dead-letter topic is presented as the original record, with the
+/// dead-letter headers added.
 #[derive(Debug, Clone)]
 pub struct QueueRecord {
     /// The record's id, which stays the same in every delivery, even from the dead-letter topic. It has only letters,
@@ -205,7 +206,8 @@ impl Gateway {
     }
 }
 
-/// The readable offsets whose records are unchanged since the leader epoch in which the queue scanned the log.
+/// The readable offset range in which the log still has the records that the queue scanned. It excludes offsets that
+/// were truncated after a leader change.
 fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<std::ops::Range<Offset>, Error> {
     let readable = log.readable()?;
     Ok(readable.start..end_since(log, source, readable.end)?.unwrap_or(readable.end))

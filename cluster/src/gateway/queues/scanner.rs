@@ -30,11 +30,11 @@ use crate::limits::{LimitKind, Permit};
 use crate::subscription::chunks::Chunk;
 use crate::subscription::{LogChanges, LogHandle};
 
-/// The maximum number of bytes that one scan round reads from all of the queue's partitions together.
+/// The maximum number of bytes that a queue reads in one pass over its partitions when it looks for new records.
 const ROUND_BYTES: usize = 4 << 20;
 const ROUND_RECORDS: usize = 20_000;
 const ROUND_SOURCES: usize = 64;
-/// The maximum time that one scan round spends evaluating the queue's filter.
+/// The maximum time spent evaluating a queue's filter in one pass over its partitions.
 const FILTER_TIME: Duration = Duration::from_millis(100);
 /// The timeout for reading one partition, so that a slow partition does not hold up the queue's other partitions.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,8 +42,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// the record used its own clock.
 const CLOCK_SKEW_MS: i64 = 60_000;
 const NO_QUOTA: &str = "the queue's user has used up the quota bytes_out_per_second, which also counts skipped records";
-/// How long a queue's scan pauses when its owner's read quota is used up, which leaves quota for the owner's own
-/// requests. Records that the queue's filter skips count against that quota, up to one second's worth per scan round.
+/// How long a queue stops reading new records when its owner's read quota is used up. The pause leaves quota for the
+/// owner's own requests. Records that the queue's filter skips count against the quota.
 const QUOTA_PAUSE: Duration = Duration::from_secs(4);
 /// If the scan waits longer than this for its owner's read quota, the queue is reported as stalled.
 const LONG_QUOTA_WAIT: Duration = Duration::from_secs(10);
@@ -59,14 +59,14 @@ struct Scanner<'s> {
     changes: Mutex<LogChanges>,
     /// The partitions that could not be read, each with its error and the time of the next attempt.
     failed: BTreeMap<SourceIndex, (String, Instant)>,
-    /// The partitions that may have changed. A scan round checks only these.
+    /// The partitions that may have changed since the scanner last checked them.
     unchecked: BTreeSet<SourceIndex>,
     /// The time at which all of the queue's partitions are checked again, changed or not.
     next_full_check: Instant,
-    /// The partition that the next scan round reads first, so that partitions take turns.
+    /// The partition that the scanner's next pass starts with, so that partitions take turns.
     turn: SourceIndex,
-    /// The generation of the last scan plan (the coordinator's list of offsets to read). A change means that the
-    /// coordinator ignored or lost the last scan results, which must then be reported again.
+    /// The version of the coordinator's last list of offsets to read. If it changes, the coordinator has ignored or
+    /// lost the scanner's last results, and they must be sent again.
     generation: Option<u64>,
     /// Counts the queue's state against the memory limit.
     held: Option<Permit>,
@@ -75,7 +75,7 @@ struct Scanner<'s> {
     quota: QuotaWait,
     /// Scanning pauses until this time, to leave quota for the owner's own requests.
     resumes_at: Instant,
-    /// Whether the last scan round left records unread because of the queue owner's read quota.
+    /// Whether the scanner's last pass left records unread because of the queue owner's read quota.
     is_throttled: bool,
 }
 
@@ -92,8 +92,8 @@ struct Read {
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
     chunk: Arc<Chunk>,
-    /// Reserves memory for the records in `chunk`, because the cache may evict them, and stop counting them, while the
-    /// filter waits for a thread.
+    /// Counts the records in `chunk` against the memory limit until they are filtered, even if the cache evicts them
+    /// first.
     _memory: Permit,
 }
 
@@ -201,8 +201,8 @@ impl Scanner<'_> {
         }
     }
 
-    /// Merges the coordinator's reply into the plan of offsets to read, and schedules the reply's partitions for the
-    /// next scan round.
+    /// Updates `plan`, the offsets to read in each partition, with the coordinator's latest instructions (`next`). The
+    /// partitions in `next` are checked in the scanner's next pass.
     fn merge(&mut self, mut plan: ScanPlan, next: ScanPlan) -> Option<ScanPlan> {
         if !next.is_partial {
             self.next_full_check = Instant::now();
@@ -404,9 +404,9 @@ struct Classifier {
     is_ordered_by_key: bool,
     filter: Option<Arc<Expression>>,
     now: Timestamp,
-    /// The maximum number of bytes that the filter may skip in one scan round, over all partitions.
+    /// The maximum number of bytes that the queue's filter may skip in one pass over all partitions.
     skipped_bytes_max: usize,
-    /// The maximum number of records examined per partition in one scan round.
+    /// The maximum number of records examined per partition in one pass of the scanner.
     records_max: usize,
     filter_time: Duration,
 }

@@ -29,11 +29,12 @@ pub struct ShareHeartbeat {
 }
 
 impl Gateway {
-    /// Handles a heartbeat. Returns the member, and whether its assignment must be sent to the client. Returns `None`
-    /// while none of the subscribed topics exists, because the queue has not been created yet.
+    /// Handles a Kafka share consumer's heartbeat. Returns the member, and whether its assignment must be sent to the
+    /// client.
     ///
-    /// A missing queue is created from the group's configs, without backoff and without a dead-letter topic. Every
-    /// existing topic that a member subscribes to is added to the queue.
+    /// Each share group is backed by a queue, to which the member's subscribed topics are added if they exist. A
+    /// missing queue is created from the group's configs, without backoff or a dead-letter topic. Returns `None` if the
+    /// queue cannot be created yet because none of the topics exists.
     ///
     /// # Errors
     /// [`MemberError::Unknown`](crate::MemberError::Unknown); otherwise as [`Gateway::ensure_queue`].

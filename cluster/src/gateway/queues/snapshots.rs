@@ -32,9 +32,11 @@ impl Gateway {
         Ok(part)
     }
 
-    /// Imports one part of a backed-up snapshot of a queue's delivery state. `partitions` maps the snapshot's partition
-    /// numbers to this cluster's partitions. The part is durable when this returns. A crash between two parts leaves an
-    /// incomplete state, which workers do not see while the topics are being restored or the queue is paused.
+    /// Imports one part of a queue's delivery state from a backup, and returns once the part is durable. `partitions`
+    /// maps the backup's partition numbers to this cluster's partitions.
+    ///
+    /// A crash between two parts leaves the state incomplete. Workers do not see that state as long as the queue is
+    /// paused or its topics are being restored.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::Queue`], and write errors.

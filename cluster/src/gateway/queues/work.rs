@@ -27,7 +27,8 @@ use crate::subscription::fetch_wait::FetchWait;
 /// The maximum number of records in one receive, and of acknowledgements in one request.
 const RECORDS_MAX: usize = 10_000;
 const PER_KEY_MAX: usize = 100;
-/// If all leased records turn out to be deleted, a receive tries again up to this many times, even past its deadline.
+/// How many times a worker's receive request is retried when all the records chosen for it turn out to be deleted from
+/// the log. These retries may run past the request's deadline.
 const EMPTY_GRANTS_MAX: usize = 8;
 /// The maximum time that one request to the queue's coordinator waits for records. A longer receive sends several
 /// requests.
@@ -79,9 +80,9 @@ impl ReceiveRequest {
         }
     }
 
-    /// The acknowledgement type for records that were leased for this request but never sent to the worker: normally
-    /// `Release`. With an idempotency key it is `Unsent`, because a retry of the request may have delivered the same
-    /// records.
+    /// How to give back records that were leased for this request but never sent to the worker. Normally they are
+    /// released for redelivery (`Release`). If the request has an idempotency key, they are only reported as `Unsent`,
+    /// because a retry of the request may have delivered them.
     const fn release_type(&self) -> AckType {
         if self.key.is_some() { AckType::Unsent } else { AckType::Release }
     }
@@ -114,7 +115,8 @@ pub struct Job {
     pub record: QueueRecord,
     /// The token with which the worker acknowledges this delivery.
     pub receipt: String,
-    /// The delivery count, and `receipt` in the unencoded form that [`Gateway::settle_held`] accepts.
+    /// The delivery count and the decoded receipt, with which the node itself can acknowledge the record
+    /// ([`Gateway::settle_held`]).
     pub delivery: Delivery,
 }
 
@@ -141,7 +143,8 @@ pub(crate) struct PreparedReceipts {
 }
 
 impl Gateway {
-    /// Applies acknowledgements in order. Each is safe to retry, and their effects are durable when this returns.
+    /// Applies a worker's acknowledgements of queue records, in order. Each is safe to retry, and their effects are
+    /// durable when this returns.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`QueueError::NotFound`], [`Error::LeaderUnavailable`], and write errors.
@@ -151,8 +154,8 @@ impl Gateway {
         Ok(with_invalid(self.send_acks(&queue, settlements).await?, &are_valid))
     }
 
-    /// As [`Gateway::settle`], but with unencoded receipts. Used for pushes and Kafka share sessions, where the node
-    /// keeps the receipts itself.
+    /// Acknowledges queue records like [`Gateway::settle`], but takes the receipts (delivery ids) as structs instead of
+    /// strings. Used for webhooks and Kafka share consumers, whose receipts never leave the node.
     ///
     /// # Errors
     /// As [`Gateway::settle`].
@@ -207,8 +210,8 @@ impl Gateway {
         Ok(Received { outcomes: with_invalid(received.outcomes, &are_valid), ..received })
     }
 
-    /// As [`Gateway::receive`], but with unencoded receipts. Used where the node keeps the receipts for its client, as
-    /// in Kafka share sessions.
+    /// Acknowledges and leases queue records like [`Gateway::receive`], but takes the receipts (delivery ids) as
+    /// structs instead of strings. Used for clients such as Kafka share consumers, whose receipts never leave the node.
     ///
     /// # Errors
     /// As [`Gateway::receive`].
@@ -306,8 +309,11 @@ impl Gateway {
         if let Reply::Work(work_reply) = reply { Ok(work_reply) } else { Err(unexpected()) }
     }
 
-    /// Reads the records that the coordinator has granted, and marks deleted ones as finished. The first record that
-    /// cannot be read or does not fit is released together with all later ones, because they may share its key.
+    /// Reads the records that the coordinator has leased to a worker, and adds them to the response. Records that were
+    /// deleted from the log are marked as finished.
+    ///
+    /// Stops at the first record that cannot be read or does not fit. That record and all later ones go back to the
+    /// queue, which keeps records with the same key in order.
     ///
     /// # Errors
     /// Fails only if no record can be delivered.
@@ -376,8 +382,8 @@ impl Gateway {
         failure.or(settled.err().filter(|_| received.jobs.is_empty())).map_or(Ok(()), Err)
     }
 
-    /// Returns why the filter in the caller's token forbids reading a record, if it does. This is needed because
-    /// redelivered dead letters bypass the queue's filter.
+    /// Checks a record against the read filter in the caller's token, and returns the reason if the caller may not read
+    /// it. The check is needed for redelivered dead letters, which bypass the queue's own filter.
     async fn why_foreign(
         &self,
         record: &QueueRecord,

@@ -13,7 +13,7 @@ use crate::gateway::Gateway;
 use crate::gateway::topics::restore::check_restored;
 use crate::stored::FileRanges;
 use crate::subscription::{
-    FetchError, FetchLimits, Fetched, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
+    FetchError, FetchLimits, Fetched, OffsetLookup, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
     answer,
 };
 
@@ -200,7 +200,7 @@ impl Gateway {
         topic: &Topic,
         partition: PartitionIndex,
         query: Option<OffsetQuery>,
-    ) -> Result<OffsetAnswer, Error> {
+    ) -> Result<OffsetLookup, Error> {
         self.authorize(Operation::Describe, Resource::topic(topic.name.as_str()))?;
         if matches!(query, Some(OffsetQuery::Timestamp(_) | OffsetQuery::MaxTimestamp)) && self.read_filter().is_some()
         {

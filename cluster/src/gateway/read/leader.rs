@@ -26,7 +26,7 @@ pub enum LeaderError {
     #[error("this node does not know the request's leader epoch yet; retry shortly")]
     UnknownEpoch,
     /// This new leader does not know its high watermark yet, and the result depends on it.
-    #[error("the leader has too few replicas to know the end of the log (its high watermark); retry later")]
+    #[error("the new leader does not know its high watermark yet, because too few replicas are available; retry later")]
     UnknownEnd,
     /// The topic is deleted, or this node does not know it yet.
     #[error("no topic has this id")]

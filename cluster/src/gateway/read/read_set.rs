@@ -57,7 +57,7 @@ pub struct TopicKey(usize);
 
 /// The fetch result for one partition.
 #[derive(Debug)]
-pub struct ReadAnswer {
+pub struct ReadResponse {
     pub topic: TopicKey,
     pub partition: PartitionIndex,
     pub result: Result<PartitionRead, LeaderError>,
@@ -65,7 +65,7 @@ pub struct ReadAnswer {
     counts: Option<Counts>,
 }
 
-impl ReadAnswer {
+impl ReadResponse {
     fn bytes(&self) -> u64 {
         self.result.as_ref().map_or(0, PartitionRead::bytes)
     }
@@ -91,7 +91,8 @@ struct Slot {
     is_watched: bool,
 }
 
-/// One reader's partitions and fetch positions. A position changes only when the reader sets it.
+/// A fetch session: one consumer's partitions and fetch positions. A position changes only when the consumer sends a
+/// new one.
 #[derive(Debug, Default)]
 pub struct ReadSet {
     keys: HashMap<TopicRef, TopicKey>,
@@ -113,7 +114,7 @@ struct FetchRound<'g> {
     gateway: &'g Gateway,
     isolation: Isolation,
     max_bytes: u64,
-    answers: Vec<ReadAnswer>,
+    answers: Vec<ReadResponse>,
     bytes: u64,
     /// The number of sealed segment files that the results keep open.
     files: usize,
@@ -124,7 +125,8 @@ struct FetchRound<'g> {
     leader_check: LeaderCheck,
 }
 
-/// Confirms that this node is still the leader before an offset beyond the log end is reported as out of range.
+/// The state of the check that this node is still the leader. The check runs before a fetch beyond the log end is
+/// reported as out of range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LeaderCheck {
     Unchecked,
@@ -233,7 +235,7 @@ impl ReadSet {
     /// Waits for a total of `min_bytes`. Returns results, grouped by topic, for the partitions that have batches, an
     /// error or new offsets. Only the first batch may exceed `max_bytes`. The set cannot be used after a cancelled
     /// call.
-    pub async fn read(&mut self, gateway: &Gateway, limits: FetchLimits, isolation: Isolation) -> Vec<ReadAnswer> {
+    pub async fn read(&mut self, gateway: &Gateway, limits: FetchLimits, isolation: Isolation) -> Vec<ReadResponse> {
         let node_limits = &gateway.broker.config().limits;
         let max_wait = limits.max_wait.min(Duration::from_millis(node_limits.max_wait_ms));
         let deadline = Instant::now() + max_wait;
@@ -309,7 +311,7 @@ impl ReadSet {
                 Err(error) => (Err(error), None),
             };
             self.slots[index].answer =
-                Some(round.put(place, ReadAnswer { topic, partition, result, slot: index, counts }));
+                Some(round.put(place, ReadResponse { topic, partition, result, slot: index, counts }));
             tokio::task::consume_budget().await;
         }
     }
@@ -342,7 +344,7 @@ impl ReadSet {
 
     /// Drops the results that have no batches, no error and the same log offsets as in the last response. Also marks
     /// the partitions that the next fetch must read.
-    fn finish(&mut self, mut answers: Vec<ReadAnswer>) -> Vec<ReadAnswer> {
+    fn finish(&mut self, mut answers: Vec<ReadResponse>) -> Vec<ReadResponse> {
         answers.retain(|answer| {
             let read = answer.result.as_ref().ok();
             let ends = read.map(|read| read.ends);
@@ -389,8 +391,8 @@ impl ReadSet {
 }
 
 impl FetchRound<'_> {
-    /// Reads as much of a partition as fits into the response. `had_room` means that an earlier read in this request
-    /// already got space in the response, which the partition keeps.
+    /// Reads as much of a partition as fits into the fetch response. `had_room` is set when this fetch reads the
+    /// partition again and already gave it space in the response. The partition keeps that space.
     async fn read(
         &mut self,
         led: &LedPartition,
@@ -430,7 +432,7 @@ impl FetchRound<'_> {
     }
 
     /// Adds a result, or replaces the one at index `place`. Returns its index.
-    fn put(&mut self, place: Option<usize>, response: ReadAnswer) -> usize {
+    fn put(&mut self, place: Option<usize>, response: ReadResponse) -> usize {
         self.bytes += response.bytes();
         self.is_urgent |= match &response.result {
             // An empty response would only make the reader ask again at once.

@@ -353,8 +353,8 @@ impl Gateway {
         }
     }
 
-    /// Counts a request against the caller's quotas. If `holds` is set, it counts as in flight until the result is
-    /// dropped.
+    /// Counts a request against the caller's quotas. If `holds` is set, the request also counts against the quota on
+    /// concurrent requests until the returned guard is dropped.
     ///
     /// # Errors
     /// [`AccessError::QuotaExceeded`], [`AccessError::Unauthenticated`].
@@ -364,7 +364,8 @@ impl Gateway {
         })??)
     }
 
-    /// Counts an already admitted request against the caller's in-flight quota again, until the result is dropped.
+    /// Counts an already admitted request against the caller's quota on concurrent requests, until the returned guard
+    /// is dropped.
     pub fn count_in_flight(&self) -> InFlight {
         self.permissions_of(InFlight::default(), |permissions, _| permissions.count_in_flight()).unwrap_or_default()
     }
@@ -392,7 +393,8 @@ impl Gateway {
     }
 
     /// Lets a long-running request notice that it must check permissions again. Returns the current revision of the
-    /// accounts, and a future that completes soon after they change or when the caller's credential may have expired.
+    /// users and ACLs, and a future. The future completes soon after that revision changes, or when the caller's
+    /// credential may have expired.
     pub fn until_permissions_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
         let mut changes = self.broker.changes().permissions.subscribe();
         let left = self.time_left();

@@ -25,8 +25,8 @@ use crate::gateway::topics::violation;
 
 /// How long a single-use ticket (a credential passed in a URL) is valid.
 const TICKET_LIFETIME: Duration = Duration::from_secs(30);
-/// The maximum lifetime of a reusable ticket created with a JWT or certificate. Those credentials cannot be revoked, so
-/// the ticket gets the same limit as a token minted with them.
+/// The maximum lifetime of a reusable ticket (a credential passed in a URL) whose creator authenticated with a JWT or
+/// certificate. The limit is needed because those credentials cannot be revoked.
 const UNREVOKED_TICKET_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
 /// The properties of a new API key or token.
@@ -285,11 +285,11 @@ impl Gateway {
         ))
     }
 
-    /// Creates a ticket (a credential passed in a URL) that authenticates any number of requests to `path`, until the
-    /// caller's credential expires.
+    /// Creates a ticket (a credential passed in a URL) that authenticates any number of requests to `path`. It expires
+    /// no later than the caller's credential.
     ///
-    /// A token without `can_mint` can have only a few tickets, which a frequently reloaded web page would use up. If
-    /// `presented` is such a token's secret, its existing ticket for the path is therefore returned again.
+    /// `presented` is the secret of the caller's token. If that token lacks `can_mint`, its existing ticket for `path`
+    /// is reused. Such a token may have only a few tickets, which page reloads would otherwise use up.
     ///
     /// # Errors
     /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential that never expires.

@@ -25,8 +25,8 @@ use crate::gateway::Gateway;
 /// The maximum number of events moved to the audit topic at a time, chosen to fit into a partition's append queue.
 const ROUND_EVENTS: usize = 500;
 const ROUND_BYTES: usize = 4 << 20;
-/// The pause between writes to the audit topic. It batches events, so that one metadata command removes many from the
-/// outbox.
+/// The pause between writes to the audit topic. Pending events accumulate in the cluster metadata meanwhile, so that
+/// they can be moved in batches.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
 impl Gateway {
@@ -36,9 +36,11 @@ impl Gateway {
         Self { request: Some(request), ..self.clone() }
     }
 
-    /// Proposes an account change together with its audit event, which is kept in the metadata (the outbox) until it is
-    /// written to the audit topic. If the outbox is full, the change is made without the event, because the change may
-    /// be needed to repair the audit topic.
+    /// Proposes a change of users, tokens, ACLs or quotas together with its audit event. The event waits in the cluster
+    /// metadata until it is written to the audit topic.
+    ///
+    /// If too many events are waiting, the change is made without one, because it may be needed to repair the audit
+    /// topic.
     pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
         let change = Box::new(change);
         if let Some(request) = &self.request {

@@ -51,9 +51,9 @@ impl Gateway {
         .into())
     }
 
-    /// Puts an idempotency key or producer name into a namespace for the token's scope, so that a browser with a scoped
-    /// token can neither detect nor use up the keys of the backend that issued it. A renewed token with the same scope
-    /// gets the same namespace.
+    /// Qualifies an idempotency key or producer name with the scope (the restrictions) of the caller's token. A browser
+    /// with a scoped token then cannot detect or collide with its backend's keys. A renewed token with the same scope
+    /// gets the same result.
     pub(in crate::gateway) fn own_key(&self, key: &str) -> String {
         match &self.identity().scope {
             Some(scope) => format!("{key}\0{}", String::from_utf8_lossy(&json(scope))),
@@ -65,8 +65,8 @@ impl Gateway {
         !self.is_trusted() && self.identity().scope.is_some()
     }
 
-    /// Rejects a scoped token unless `rule` defines how the operation treats scopes. Every protocol calls this for
-    /// every request, so a new operation denies scoped tokens by default.
+    /// Rejects a scoped (restricted) token if the operation has not declared how it enforces scopes, that is, if `rule`
+    /// returns `None`. Every request passes this check, so a new operation denies scoped tokens by default.
     ///
     /// # Errors
     /// [`Error::Access`].

@@ -224,7 +224,7 @@ impl Gateway {
         changes
     }
 
-    /// A group's progress: its mean rates over the last 30 s, the duration of [`GroupOverview::stalled`], and the last
+    /// Returns a group's mean rates over the last 30 s, how long it has been lagging without committing, and the last
     /// hour's samples. Topics that the caller may not describe are excluded.
     pub fn pace_history(&self, group: &GroupDescription) -> (GroupPace, Duration, Vec<(Timestamp, GroupPace)>) {
         let group = &self.view_of(&group.summary.group, group.offsets.iter().map(|(at, _)| &at.topic).collect());

@@ -20,8 +20,8 @@ use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::description::NewTopic;
 
-/// The maximum number of logs in a topic's backup history. Each backup and restore adds one, so a reader's cursor stays
-/// valid across this many successive restores. A topic with thousands of partitions keeps fewer.
+/// How many earlier incarnations of a topic are remembered. Each backup and restore adds one, so a reader's saved
+/// position stays valid across this many restores. A topic with thousands of partitions remembers fewer.
 const LOGS_MAX: usize = 4;
 const EPOCHS_MAX: usize = 64;
 /// The maximum number of holes (offset ranges missing from a backup) recorded for a topic.
@@ -94,8 +94,11 @@ impl Gateway {
         self.alter_history(&topic, HistoryChange::BeginRestore { saved_id }).await
     }
 
-    /// Opens a restored topic to clients. Cursors into the logs in `saved` become valid, up to the partitions' current
-    /// end offsets. Does nothing if no restore is in progress. Requires `delete` if another user owns the topic.
+    /// Finishes a restore and opens the topic to clients. Does nothing if no restore is in progress. Requires `delete`
+    /// if another user owns the topic.
+    ///
+    /// `saved` is the topic's history from the backup. It keeps readers' old positions valid, up to the restored end
+    /// offsets.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or a quorum error.
@@ -188,8 +191,8 @@ fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
     };
     if saved.logs.len() > LOGS_MAX || !saved.logs.iter().all(fits) {
         let detail = format!(
-            "cannot finish the restore: a history can have at most {LOGS_MAX} logs of {count} partitions with \
-             {EPOCHS_MAX} epochs"
+            "cannot finish the restore: the topic's saved history is too large; `logs` can have at most {LOGS_MAX} \
+             entries, {count} partitions per entry, and {EPOCHS_MAX} leader epochs per partition"
         );
         return Err(violation("/logs", "out-of-range", detail));
     }
@@ -201,8 +204,9 @@ fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
             removed.holes.iter().flat_map(|hole| [hole.start, hole.end]).is_sorted_by(|one, next| one < next);
         if topic.partition(*partition).is_none() || !is_ascending || holes > HOLES_MAX {
             let detail = format!(
-                "`removed` can name only the topic's {count} partitions, and can have at most {HOLES_MAX} holes, \
-                 which must be non-empty, in ascending order and not adjacent"
+                "cannot finish the restore: `removed` can name only the topic's {count} partitions. It can list at \
+                 most {HOLES_MAX} holes (missing offset ranges), which must be non-empty, ascending and not \
+                 adjacent"
             );
             return Err(violation("/removed", "out-of-range", detail));
         }

@@ -133,9 +133,9 @@ impl Gateway {
         Ok(guards)
     }
 
-    /// Ensures that the open transaction includes the given partitions. A client that does not bump its producer epoch
-    /// for each transaction must have added them explicitly. If they were added implicitly, a delayed batch from that
-    /// client could start a new transaction.
+    /// Asks the coordinator to ensure that the open transaction includes the given partitions. They are added
+    /// automatically for a client that bumps its producer epoch with each transaction (KIP-890). Other clients must
+    /// have added them explicitly, because a delayed batch could otherwise start a new transaction.
     pub(in crate::gateway) async fn verify_with_coordinator(
         &self,
         client: &KafkaProducer,

@@ -63,8 +63,8 @@ pub struct CommittedTransaction {
     pub is_visible: bool,
     /// The weakest durability guarantee among the topics that the transaction wrote to.
     pub durability: Durability,
-    /// The result of each produce in a single-request transaction. Empty for a retry if the coordinator had no memory
-    /// to keep the results.
+    /// The result of each produce entry in a single-request transaction. In the response to a retry, it is empty if the
+    /// coordinator lacked the memory to keep the original results.
     pub produced: Vec<ProduceResponse>,
     /// Whether an earlier request with the same idempotency key committed the transaction.
     pub is_replay: bool,
@@ -91,8 +91,9 @@ impl CommittedTransaction {
 }
 
 impl Gateway {
-    /// Runs a single-request transaction: writes one step and commits it. A retry with the same `key` gets the original
-    /// result. Once polled, the transaction runs to completion even if the future is dropped.
+    /// Runs a whole transaction in one request: performs the writes in `step` and commits them. A retry with the same
+    /// idempotency `key` gets the original result. Once polled, the transaction runs to completion even if the future
+    /// is dropped.
     ///
     /// # Errors
     /// After [`Error::WriteTimeout`], the transaction may be committed. After any other error, this request commits
@@ -146,8 +147,8 @@ impl Gateway {
             (prepared, _) => prepared?,
         };
         if key.is_none() && step.has_unguarded_results() {
-            let detail = "cursor has the same offsets as from_cursor, so a retry would write the records again; send \
-                          an idempotency key";
+            let detail = "the transaction does not advance the group's offsets (cursor equals from_cursor), so a \
+                          retry could not be detected and would write the records again; send an idempotency key";
             return Err(violation("/group/cursor", "needs-idempotency-key", detail).into());
         }
 
@@ -199,8 +200,8 @@ impl Gateway {
     pub async fn begin_transaction(&self, options: TransactionOptions) -> Result<BegunTransaction, Error> {
         self.authorize_producer()?;
         if options.name.is_none() && self.has_scope() {
-            let detail = "an open transaction delays all readers of its partitions, so a token with a scope needs a \
-                          transactional_id from scope.transactional_ids";
+            let detail = "a token with a scope can open a transaction only with a transactional_id that its \
+                          scope.transactional_ids allows";
             return Err(AccessError::forbidden(detail).into());
         }
         let timeout = self.check_options(&options, Duration::from_secs(30))?;
@@ -317,8 +318,9 @@ impl Gateway {
         self.ask(at, Call::FailStep { id, is_settled: failure.is_settled }).await.is_ok()
     }
 
-    /// Sends a request to a transaction coordinator. Retries for up to 15 s while the coordinator is busy, or replies
-    /// with the current epoch or last transaction, which the retry must then name.
+    /// Sends a request to a transaction coordinator, and retries for up to 15 s while the coordinator is busy. The
+    /// coordinator may also ask for a retry that quotes the current producer epoch or the last transaction; this
+    /// function sends that retry too.
     async fn ask(&self, at: &PartitionRef, mut call: Call) -> Result<Reply, Error> {
         let deadline = Instant::now() + BUSY_WAIT;
         loop {
@@ -393,8 +395,11 @@ impl Gateway {
         self.internal_topic(TransactionCoordinator::TOPIC).await
     }
 
-    /// Chooses the coordinator by transactional id, or else by idempotency key. With neither, picks the first partition
-    /// from `start` on that this node leads or, failing that, that has a leader.
+    /// Chooses the partition of the transaction state topic that coordinates a new transaction. The transactional id
+    /// determines it or, if there is none, the idempotency key.
+    ///
+    /// With neither, the search begins at partition `start`. It prefers a partition that this node leads, and then any
+    /// that has a leader.
     fn choose_coordinator(
         &self,
         topic: &Topic,

@@ -83,9 +83,9 @@ pub(super) struct PreparedStep {
 }
 
 impl PreparedStep {
-    /// Whether retrying this consume-and-produce request would write its records twice. A retry normally fails because
-    /// the first attempt advanced a group offset, acknowledged a queue record, or passed an `expected_offset`. This
-    /// returns true for a group member's request that has none of these safeguards.
+    /// Whether a retry of this group member's consume-and-produce request would write its records twice. That is the
+    /// case if the request advances no group offset, acknowledges no queue record, and sets no `expected_offset`. Any
+    /// of those would make the retry fail.
     pub(super) fn has_unguarded_results(&self) -> bool {
         self.offsets.as_ref().is_some_and(PreparedOffsets::has_equal_cursors)
             && self.receipts.is_none()
@@ -104,7 +104,8 @@ pub(super) struct WriteFailure {
 }
 
 impl WriteFailure {
-    /// Combines a step's errors into one failure, preferring an error that is not retryable.
+    /// Picks the error to report for a transaction request whose writes failed, preferring an error that is not
+    /// retryable.
     fn of(errors: Vec<StepError>) -> Option<Self> {
         let is_settled = errors.iter().all(|failed| failed.error.code().side_effects() == SideEffects::None);
         let cause = errors.into_iter().min_by_key(|failed| failed.error.code().is_retryable())?;
@@ -130,7 +131,8 @@ impl TransactionStep {
             // The earlier part's records would make the condition false, so that part checks it for both.
             && part.expected_offset.take() != earlier.expected_offset
         {
-            let detail = "an earlier part of the request writes to this partition; use the same expected_offset";
+            let detail = "two writes in this request go to the same partition but differ in expected_offset; give \
+                          both the same value";
             return Err(violation("/expected_offset", "condition-differs", detail).into());
         }
 
@@ -298,9 +300,9 @@ impl Gateway {
     }
 }
 
-/// Converts a transactional append's result for the client. The node manages the producer epoch, sequences and retries
-/// itself, so a duplicate is reported as a normal write. A fenced epoch, a sequence gap, or a duplicate with unknown
-/// offsets becomes `LeaderUnavailable`.
+/// Hides producer-level details in a transactional append's result, because the node manages epochs and sequences on
+/// the client's behalf. A duplicate is reported as a normal write if its offsets are known. Other duplicates, fenced
+/// epochs and sequence gaps become `LeaderUnavailable`.
 fn settle(result: Result<AppendReceipt, Error>) -> Result<AppendReceipt, Error> {
     match result {
         Ok(AppendReceipt { origin: DuplicateStatus::Forgotten, .. })

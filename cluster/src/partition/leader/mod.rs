@@ -95,8 +95,8 @@ impl Leader {
         self.high_watermark.awaited()
     }
 
-    /// Whether the high watermark cannot advance, because too few replicas are in sync or the leader has yet to confirm
-    /// its in-sync replicas to the controller.
+    /// Whether the high watermark cannot advance. It stops while too few replicas are in sync. It also stops after an
+    /// election or an ISR shrink, until the leader has confirmed its ISR to the controller.
     pub(super) fn is_blocked(&self) -> bool {
         self.high_watermark.is_blocked()
     }
@@ -263,9 +263,9 @@ impl Leader {
         self.acknowledge(append.reply, receipt, write);
     }
 
-    /// Adds a commit or abort marker to the write, if its transaction is still open. Even if no marker is added, the
-    /// response waits for the log's last offset to be acknowledged, because an earlier copy of the marker may not be
-    /// acknowledged yet.
+    /// Adds a commit or abort marker to the next disk write, if its transaction is still open. The result always names
+    /// the log's last offset, so that the response waits until that offset is replicated. A retry therefore also waits
+    /// for the marker that its first attempt wrote.
     fn write_marker(
         &self,
         marker: Marker,
@@ -366,8 +366,8 @@ impl Leader {
         }
     }
 
-    /// Raises the high watermark after a change of the log. The appends below it are acknowledged by
-    /// [`Leader::release`], when readers can see the new high watermark.
+    /// Recomputes the high watermark after the log has changed. Once readers can see the new value, call
+    /// [`Leader::release`] to acknowledge the appends below it.
     pub(super) fn advance(&mut self, log: &PartitionLog) {
         self.high_watermark.set_log_start(log.log_start());
         self.high_watermark.advance(log.log_end(), log.synced_end());

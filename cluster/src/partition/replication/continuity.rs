@@ -11,13 +11,13 @@ use tidegate_model::metadata::history::Tombstone;
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-/// Tracks until when a follower of a compacted log can be sure that the leader has removed no tombstone that the
-/// follower still needs. There is no such guarantee after a restart.
+/// Tracks whether a follower of a compacted log may have missed a tombstone, because the leader removed it before the
+/// follower copied it. After a restart, the follower cannot rule this out.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
     sure_until: Option<Instant>,
-    /// Identifies the node's online period by the index of the metadata entry that started it. While that period lasts,
-    /// other replicas keep the tombstones that this replica needs.
+    /// The period in which this replica cannot miss a tombstone, because other replicas keep tombstones for it while
+    /// its node stays online. The value is the index of the metadata entry that put the node online.
     sure_while: Option<u64>,
     /// The leader epoch in which this replica started copying the log from scratch, if it has not caught up yet. It
     /// must catch up in that epoch, because another leader may have compacted further.

@@ -62,7 +62,8 @@ enum FollowError {
     #[error("a batch from the leader is damaged: it claims leader epoch {0}, which had not begun at its offset")]
     Epoch(i32),
     #[error(
-        "the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps"
+        "cannot replicate: the leader lacks the acknowledged records from offset {from} up to {high_watermark}, \
+         which this replica keeps to avoid losing them"
     )]
     Diverged { from: Offset, high_watermark: Offset },
     #[error(transparent)]
@@ -171,7 +172,8 @@ impl Follower {
         }
     }
 
-    /// Raises the health fault that `error` indicates, if any. Returns the problem to report to the leader.
+    /// Adds a replication `error` to this node's health report if it indicates a problem with the replica. Returns the
+    /// problem to tell the leader about, such as a damaged batch.
     fn report(&self, error: &FollowError) -> Option<FollowerProblem> {
         let partition = self.partition().ok()?;
         match error {
@@ -223,9 +225,8 @@ impl Follower {
         }
     }
 
-    /// In a throttled reassignment, waits for this replica's turn to make its first fetch. Returns `None` immediately
-    /// if there is no throttle or the replica has nothing to copy, because its idle fetch would keep other replicas
-    /// waiting.
+    /// Waits for this replica's turn to make its first fetch in a throttled reassignment. Returns `None` without
+    /// waiting if there is no throttle or nothing to copy.
     async fn acquire_permit(&self) -> Result<Option<ThrottlePermit>, FollowError> {
         let permit = self.partition().map(|partition| partition.context.links.permit(partition.id()))?;
         let Some(permit) = permit else { return Ok(None) };
@@ -344,9 +345,9 @@ impl Follower {
         Ok(has_gaps)
     }
 
-    /// Handles an offset gap in the fetched `batches`, where compaction may have removed the marker of a transaction
-    /// that is still open in this replica. Truncates the log to before its open transactions, so that those offsets are
-    /// fetched again. Returns whether it truncated.
+    /// Guards against missing a transaction marker that the leader has compacted away. If the fetched `batches` skip
+    /// offsets while this replica has open transactions, the marker may have been in the gap. The log is then truncated
+    /// to before those transactions, so that they are fetched again. Returns whether it was truncated.
     async fn go_back_for_gap(&self, batches: Vec<SequencedBatch>) -> Result<bool, FollowError> {
         self.with_log(None, move |log| log.go_back_for_gap(&batches)).await
     }
@@ -358,10 +359,9 @@ impl Follower {
         self.with_log(None, move |log| log.begin_at(log_start)).await
     }
 
-    /// Detects a corrupt leader epoch in the last fetched batch, because the CRC does not cover that field. If the
-    /// batch is below the high watermark and starts a new epoch, this asks the leader where that epoch starts, and
-    /// fails on a mismatch. Earlier batches need no such request, because the next batch reveals an epoch that is too
-    /// high.
+    /// Checks the last fetched batch's leader epoch for corruption, because the CRC does not cover that field. If the
+    /// batch starts a new epoch below the high watermark, this asks the leader where that epoch starts, and fails on a
+    /// mismatch.
     async fn check_last_epoch(&self, batches: &[SequencedBatch], high_watermark: Offset) -> Result<(), FollowError> {
         let mut headers = batches.iter().rev().map(|batch| &batch.header);
         let Some(last) = headers.next().filter(|last| last.last_offset() < high_watermark) else { return Ok(()) };
@@ -375,9 +375,8 @@ impl Follower {
         if begins_at > last.last_offset() { Err(FollowError::Epoch(last.leader_epoch)) } else { Ok(()) }
     }
 
-    /// Inserts an empty batch wherever compaction has removed the last records of a leader epoch. Without that batch,
-    /// the missing offsets would be attributed to the next epoch, and this replica, as a future leader, would report
-    /// too low an end offset for the epoch.
+    /// Inserts an empty batch wherever compaction has removed the last records of a leader epoch. This preserves the
+    /// epoch's end offset, which this replica must report correctly if it becomes the leader.
     async fn with_epoch_ends(
         &self,
         batches: Vec<SequencedBatch>,

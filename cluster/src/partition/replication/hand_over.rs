@@ -37,11 +37,11 @@ impl HandOver {
             Some(self.next.take().filter(|next| next.role.is_later_than(assignment.role)).unwrap_or(assignment));
     }
 
-    /// Returns the replica's pending assignment as leader or follower, or `None` while it is delayed so that the
-    /// followers can finish copying the old leader's log.
+    /// Returns the replica's next assignment as leader or follower once it may take effect. Returns `None` while the
+    /// followers are still copying the old leader's log.
     ///
-    /// The delay ends early if `is_fenced` returns true. A follower calls it with its leader's id to ask whether that
-    /// node is fenced. The leader calls it with `None` to ask whether its followers can no longer acknowledge appends.
+    /// `is_fenced` ends that delay early. On a follower, `is_fenced(Some(leader))` says whether the old leader is
+    /// fenced. On the leader, `is_fenced(None)` says whether its followers can no longer acknowledge appends.
     pub(crate) fn take(
         &mut self,
         offsets: &PartitionOffsets,

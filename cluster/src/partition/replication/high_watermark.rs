@@ -26,12 +26,12 @@ pub(crate) struct PartitionOffsets {
     pub(crate) last_stable: Offset,
     /// The offset after the last non-transactional or committed record below `last_stable`.
     pub(crate) records_end: Offset,
-    /// The offset after the last batch that must be sent to `read_committed` readers, which can skip from here to
-    /// `last_stable`. In a log without transactions, empty batches are sent too, because older clients expect a batch
-    /// for each offset.
+    /// The offset after the last batch that `read_committed` readers must receive. They can skip from here to the last
+    /// stable offset. In a log without transactions, empty batches count too, because older clients expect every offset
+    /// to be covered by a batch.
     pub(crate) batches_end: Offset,
-    /// Where a reader that asks for `latest` starts: `last_stable`, or the value that it will have once a new leader
-    /// has established its high watermark.
+    /// The offset at which a reader that asks for `latest` starts. Normally this is the last stable offset. On a new
+    /// leader, it is the value that the last stable offset will have once the followers have caught up.
     pub(crate) latest_start: Offset,
     /// The offset of the next record.
     pub(crate) log_end: Offset,
@@ -40,7 +40,8 @@ pub(crate) struct PartitionOffsets {
     pub(crate) role: RoleChange,
     /// The log end offset when this replica became leader or follower in the current epoch.
     pub(crate) role_start: Offset,
-    /// How often a repair has shortened the log since it was opened. Readers may have read the removed records.
+    /// How many times recovery from a disk error has truncated the log since it was opened. Readers may have read the
+    /// removed records.
     pub(crate) repairs: u32,
     /// Whether this follower has removed the records that its current leader does not have.
     pub(crate) is_matched: bool,
@@ -54,7 +55,7 @@ pub(crate) struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
-    /// Sets the offsets that depend on transactions, which [`HighWatermark`] does not know.
+    /// Fills in the last stable offset and the other offsets that depend on the transactions in `log`.
     pub(crate) fn with_stable_ends(self, log: &LogReader) -> Self {
         let StableEnds { last_stable, records_end } = log.stable_ends(self.high_watermark);
         let batches_end = if records_end < last_stable && log.has_transactions() { records_end } else { last_stable };
@@ -63,15 +64,15 @@ impl PartitionOffsets {
         Self { last_stable, records_end, batches_end, latest_start, ..self }
     }
 
-    /// Whether the replica is ready to act as leader or follower. A new leader first waits for its followers, until
-    /// every record acknowledged by an earlier leader is readable. If it has too few followers, it stops waiting and
-    /// serves the records below the high watermark that it knows.
+    /// Whether the replica is ready to act as leader or follower. A new leader is ready once its high watermark covers
+    /// all records that earlier leaders acknowledged. A leader with too few in-sync replicas to get there also counts
+    /// as ready, and serves the records below its current high watermark.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_complete() || self.is_under_min_isr
     }
 
-    /// Like [`PartitionOffsets::is_ready`], but a new leader counts only once all previously acknowledged records are
-    /// readable, even if it has too few followers.
+    /// Whether the replica is ready and, if it is the leader, can serve all records that earlier leaders acknowledged.
+    /// Unlike [`PartitionOffsets::is_ready`], this makes no exception for a leader with too few in-sync replicas.
     pub(crate) fn is_complete(&self) -> bool {
         !matches!(self.role, RoleChange::Leading { .. }) || self.known_end().is_some()
     }
@@ -194,14 +195,14 @@ impl HighWatermark {
         self.followers.shortage()
     }
 
-    /// Whether the high watermark cannot advance, because too few replicas are in sync or the leader has yet to confirm
-    /// its in-sync replicas to the controller.
+    /// Whether the high watermark cannot advance. It stops while too few replicas are in sync. It also stops after an
+    /// election or an ISR shrink, until the leader has confirmed its ISR to the controller.
     pub(crate) fn is_blocked(&self) -> bool {
         self.followers.is_blocked()
     }
 
-    /// Whether the leader has enough in-sync replicas, but must confirm them to the controller before it acknowledges
-    /// writes.
+    /// Whether writes are waiting only for the leader to confirm its ISR to the controller. That confirmation is
+    /// required after an election, and after a replica leaves the ISR.
     pub(crate) fn awaits_confirmation(&self) -> bool {
         self.is_blocked() && self.shortage().is_none()
     }
@@ -234,8 +235,10 @@ impl HighWatermark {
     }
 
     /// On a follower, raises the high watermark to the leader's, capped at the local log end. Call this only after
-    /// truncating the records that the leader lacks. The log counts as matching the leader's only once the records
-    /// below the leader's `log_start` are deleted too, because they may differ from what the leader had.
+    /// truncating the records that the leader lacks.
+    ///
+    /// Also marks the log as matching the leader's, once the follower has deleted its records below the leader's
+    /// `log_start`. Those records may differ from what the leader had.
     pub(crate) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
         self.offsets.is_matched |= self.followers.log_start >= log_start.get();
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));

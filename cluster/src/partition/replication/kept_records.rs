@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::continuity::Fetch;
 use crate::partition::Partition;
 
-/// The last entries in a follower's leader epoch list. An epoch without records cannot be checked against a batch, so
-/// its entry may be wrong.
+/// A follower's latest leader epoch, both according to its records and according to its list of leader epochs. The list
+/// may be wrong about an epoch without records, because there is no batch to check it against.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LastEpochs {
     /// The leader epoch of the last record.

@@ -35,14 +35,14 @@ use crate::peer::replication::{
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
 /// The pause before a follower starts a new replication session after the previous one has failed.
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
-/// The node's limits on replicated bytes that are received but not yet written, for in-sync replicas and for replicas
-/// that are catching up. Each is divided equally into one flow-control window per leader, which the last batches
-/// received may exceed.
+/// The node's limits on bytes that were fetched from leaders but not yet written. The first is for in-sync replicas,
+/// and the second for replicas that are catching up. Each limit is divided equally among the leader nodes. A leader's
+/// last batches may exceed its part.
 const RECEIVED_BYTES: ByTraffic<usize> = [64 << 20, 32 << 20];
 /// The minimum flow-control window per leader: the bytes that it may send before the follower has written them.
 const WINDOW_BYTES_MIN: usize = 2 << 20;
 
-/// The replication session ended before the call got its result.
+/// The error for a follower's request whose replication session ended before the leader responded.
 #[derive(Debug, thiserror::Error)]
 #[error("the replication session with the leader has ended")]
 pub(super) struct Interrupted;
@@ -63,12 +63,13 @@ struct Call {
     reply: oneshot::Sender<Received>,
 }
 
-/// The handle for sending replication calls to one leader.
+/// The handle for sending replication requests to one leader node.
 #[derive(Debug, Clone)]
 pub(super) struct Link(mpsc::Sender<Call>);
 
 impl Link {
-    /// Sends a call and waits for its result. A fetch returns only when the leader has new records or offsets.
+    /// Sends a follower's request to the leader and waits for the response. A fetch returns only when the leader has
+    /// new records or offsets.
     pub(super) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
         let (reply, result) = oneshot::channel();
         self.0.send(Call { request, reply }).await.map_err(|_| Interrupted)?;
@@ -85,7 +86,8 @@ struct Shared {
     metadata: watch::Receiver<VersionedImage>,
 }
 
-/// The bytes received from one leader and not yet written, including earlier sessions. Flow-control credit limits them.
+/// Counts the bytes that were fetched from one leader but not yet written, for flow control. The count carries over to
+/// the next replication session.
 type UnwrittenBytes = ByTraffic<Limit>;
 
 /// The follower's side of a replication session with one leader node.
@@ -269,7 +271,8 @@ impl Shared {
         }
     }
 
-    /// Runs one session until it fails. Returns `Ok` if there will be no more calls.
+    /// Runs one replication session with a leader until it fails. Returns `Ok` if this node's followers will send no
+    /// more requests.
     async fn session(
         &self,
         leader: NodeId,

@@ -23,9 +23,9 @@ const FILE_BYTES_MIN: u64 = 32 << 10;
 const PRODUCERS_BYTES_MAX: usize = 48 << 20;
 
 impl Partition {
-    /// Handles a call that `follower` has sent to the leader of `epoch`, and waits until there is something to return.
-    /// Returns the response, or `None` if [`Partition::read_for_follower`] or [`Partition::producers_for_follower`] has
-    /// to build it.
+    /// Handles a follower's request on the leader of `epoch`, and waits until there is something to return. Returns
+    /// `None` if the response needs batches or producer state. The caller then builds it with
+    /// [`Partition::read_for_follower`] or [`Partition::producers_for_follower`].
     pub(crate) async fn wait_for_follower(
         &self,
         follower: OnlineNode,
@@ -80,9 +80,10 @@ impl Partition {
         Ok(found.await?.inspect_err(|error| self.note_damage(error))?.unwrap_or(ReplicaResponse::NotLeading))
     }
 
-    /// Holds a follower's fetch until the leader has new records or offsets. The wait also ends if the partition epoch
-    /// differs from `reported_in`, its value before the fetch. The follower must then report its progress again,
-    /// because the leader ignores nodes that it does not know as replicas yet.
+    /// Holds a follower's fetch until the leader has new records or offsets.
+    ///
+    /// The wait also ends when the partition epoch changes from `reported_in`. This makes the follower report its
+    /// progress again, in case the leader ignored the report because it did not yet know the follower as a replica.
     async fn wait_for_news(
         &self,
         epoch: LeaderEpoch,

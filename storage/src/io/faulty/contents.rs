@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use super::random::SplitMix;
 
-/// The allocation unit of a file system. Data written after a truncation within a block goes to a new block.
+/// The block size of the simulated file system: the unit in which it allocates space to files, in bytes.
 const BLOCK: usize = 4096;
 
 /// How a power cut treats changes that were not synced.
@@ -70,7 +70,8 @@ impl Contents {
         self.pending.push(change);
     }
 
-    /// Adds a change that a power cut interrupted. It may or may not take effect.
+    /// Records a change to the file that was in progress when the simulated power cut happened. It may or may not reach
+    /// the disk.
     pub(super) fn may_change(&mut self, change: Change) {
         self.under_way = Some(change.clone());
         self.pending.push(change);

@@ -81,8 +81,7 @@ impl State {
         }
     }
 
-    /// Fails a read-only operation if the fault plan says so. Such operations are not counted as steps (disk
-    /// modifications).
+    /// Returns an injected error if the test's fault plan makes this read-only disk operation fail.
     fn check_failure(&mut self, operation: Operation) -> io::Result<()> {
         self.plan.failure_of(operation).map_or(Ok(()), |kind| Err(kind.into()))
     }
@@ -171,7 +170,7 @@ impl State {
         if self.plan.entry_bytes > self.room() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    /// Chooses how many bytes of a failed operation take effect.
+    /// Chooses how many of `length` bytes still reach the simulated disk when an operation fails partway.
     fn part_of(&mut self, length: usize) -> usize {
         if self.plan.seed == 0 { 0 } else { usize::try_from(self.random.below(length as u64 + 1)).unwrap_or(0) }
     }
@@ -183,8 +182,8 @@ impl Faulty {
         Self::default()
     }
 
-    /// Simulates a slow disk by waiting for the delay that `pick` selects. The disk's lock is released meanwhile, so
-    /// only the calling thread waits.
+    /// Simulates a slow disk by blocking the calling thread. `pick` selects the delay from the fault plan, such as the
+    /// one for syncs. Other threads can use the disk meanwhile.
     fn stall(&self, pick: impl Fn(&FaultPlan) -> Duration) {
         let mut state = self.state();
         let delay = pick(&state.plan);

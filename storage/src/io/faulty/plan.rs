@@ -26,8 +26,8 @@ pub struct FaultPlan {
     pub removal_delay: Duration,
     /// How long the removal of a segment's `.log` file takes.
     pub segment_removal_delay: Duration,
-    /// A random seed that selects how much of a failed write is written, what a failed sync leaves, and the order of
-    /// directory listings. With 0, a failed write and a failed sync leave nothing, and listings are sorted.
+    /// The seed for the simulated disk's random choices: how much data survives a failed write or sync, and the order
+    /// of directory listings. Seed 0 turns the randomness off, so that no such data survives and listings are sorted.
     pub seed: u64,
 }
 
@@ -86,9 +86,9 @@ pub enum Crash {
     KeepAll,
     /// Only the process was killed: all changes are still in the page cache, but not on the disk.
     Kill,
-    /// Each sector and each directory reverts to a state that it has had since its last sync, chosen by the seed. The
-    /// seed also decides whether the file system is journaling. If so, a directory's changes survive in order up to
-    /// some point, and writes after a truncation survive only if the truncation does. If not, any change may be lost
-    /// independently.
+    /// The crash loses a random part of the unsynced changes, sector by sector. The number is the random seed.
+    ///
+    /// The seed also chooses the kind of file system to simulate. A journaling one preserves the order of directory
+    /// changes and truncations. The other kind can lose any change independently.
     Random(u64),
 }

@@ -140,8 +140,8 @@ pub(crate) fn empty(
     (log, report)
 }
 
-/// Returns the leader epochs for the offset range `log`: the epochs `read` from its batches if available, otherwise the
-/// stored epochs.
+/// Restores a log's leader epoch list. Uses `read`, the epochs found by scanning the batches, or else `stored`, the
+/// epochs from `leader-epoch-checkpoint`. Cuts the list to the offset range `log`, and rewrites the file if it differs.
 fn restore_epochs(
     io: &dyn Io,
     directory: &Path,

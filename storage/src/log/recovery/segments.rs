@@ -33,8 +33,8 @@ pub struct RecoveryReport {
     /// The number of previously readable offsets that now lie beyond the log end. Only a topic that does not sync each
     /// write can lose records this way, when its machine goes down.
     pub lost_records: u64,
-    /// Whether lost leader epochs were rebuilt from a compacted log, in which case some may be missing or start too
-    /// late.
+    /// Whether the leader epoch list may be inaccurate. This happens when the list was lost and had to be rebuilt from
+    /// a compacted log: epochs may then be missing or start too late.
     pub has_unsure_epochs: bool,
     /// The log start offset after recovery.
     pub log_start: Offset,

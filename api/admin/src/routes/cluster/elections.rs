@@ -20,8 +20,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 /// Elect partition leaders
 ///
 /// A `preferred` election makes the first replica the leader if it is in sync. An `unclean` election gives a leaderless
-/// partition a leader that may lack acknowledged records; those records are then lost. The response lists each
-/// partition in the request or, if the request lists none, each partition that needed an election.
+/// partition a leader that may lack acknowledged records; those records are then lost. The response has a result for
+/// each requested partition. If the request names no partitions, the response lists those that needed an election.
 #[utoipa::path(
     post, path = "/v1/leader-elections", operation_id = "electLeaders", tag = "cluster",
     request_body(content = ElectLeaders, content_type = "application/json"),
@@ -92,8 +92,11 @@ pub(crate) struct ElectionResult {
     topic: String,
     /// The partition, counted from 0.
     partition: u32,
-    /// `elected`; `not-needed` if the partition already had a suitable leader; `not-available` if no suitable replica
-    /// can become the leader now.
+    /// `elected`, `not-needed` or `not-available`.
+    ///
+    /// `not-needed` means that the first replica was already the leader (`preferred` election), or that the partition
+    /// already had a leader (`unclean` election). `not-available` means that the first replica could not be elected
+    /// (`preferred`), or that no replica could be elected (`unclean`).
     #[schema(value_type = String)]
     result: &'static str,
     /// The leader after the election, if there is one.

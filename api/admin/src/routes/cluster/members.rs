@@ -56,8 +56,8 @@ async fn remove_node(state: ApiState, path: NodePath, _: Query<NoParameters>) ->
 /// Replace a node whose data directory is lost
 ///
 /// The replacement must be running with the same node id and an empty data directory. The cluster forgets the old node.
-/// The replacement receives the metadata and the records of its replicas, and votes again once it has the metadata. The
-/// request is safe to retry.
+/// The replacement copies the cluster metadata and the records of its replicas from the other nodes. It can vote in the
+/// metadata quorum only after it has copied the metadata. The request is safe to retry.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/replace", operation_id = "replaceNode", tag = "cluster", params(NodePath),
     request_body(content = ReplaceNode, content_type = "application/json"),

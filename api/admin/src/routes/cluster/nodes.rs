@@ -105,7 +105,7 @@ pub(crate) struct ClusterDetail {
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions_lacking_racks: Vec<PartitionName>,
-    /// The cluster's health report, which lists the current faults of partitions and nodes.
+    /// The cluster's health report, which lists current problems such as offline partitions and unresponsive nodes.
     health: Health,
 }
 
@@ -124,8 +124,8 @@ pub(crate) struct NodeDetail {
     /// drained node is still online. Later versions may add states.
     #[schema(value_type = String)]
     state: &'static str,
-    /// `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later
-    /// versions may add roles.
+    /// The node's roles. A `broker` stores partitions. A `voter` votes in the metadata quorum. A `controller` is
+    /// eligible to become a voter. Later versions may add roles.
     #[schema(value_type = Vec<String>)]
     roles: Vec<&'static str>,
     /// The node's address for clients: `host:port`, or `https://host:port` if its listener has TLS.

@@ -57,8 +57,8 @@ async fn create_reassignment(
 /// Plan a reassignment
 ///
 /// Returns the moves that spread the topics' replicas across racks and then across nodes, and that balance their
-/// preferred leaders. Replicas of other topics are ignored. The request changes nothing. To start the moves, send each
-/// `to` as `replicas` to `POST /v1/reassignments`.
+/// preferred leaders. Replicas of other topics are ignored. The request changes nothing. To start the moves, send them
+/// to `POST /v1/reassignments`, with each move's `to` list in the field `replicas`.
 ///
 /// A `validation-failed` problem has the code `unknown-node`, `too-few-nodes`, `out-of-range` or `plan-too-large` in
 /// its `errors`. A plan places at most 300,000 replicas (fewer if there are many nodes), and moves at most 10,000
@@ -190,7 +190,8 @@ pub(crate) struct ProposedMove {
     topic: String,
     /// The partition, counted from 0.
     partition: u32,
-    /// The replicas before the move. If the partition is being moved already, they are the target of that move.
+    /// The partition's replicas before the proposed move. If an earlier reassignment is still moving the partition,
+    /// this is that reassignment's target.
     #[schema(value_type = Vec<u32>)]
     from: Vec<NodeId>,
     /// The replicas after the move, the preferred leader first.

@@ -43,7 +43,7 @@ struct CommitMemberOffsets {
     offsets: Vec<OffsetItem>,
 }
 
-/// The committed offsets of a group. `commitOffsets` accepts the same object.
+/// The committed offsets of a group. This object can be sent unchanged to `commitOffsets`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1042, "metadata": ""}]}))]
 struct GroupOffsets {
@@ -192,8 +192,8 @@ async fn reset_offsets(
 /// Commit offsets
 ///
 /// Sets the offsets of a group without members, for example to read records again. Members commit their offsets with
-/// `pollGroup`, `heartbeat` and `commitMemberOffsets`. Other partitions of the same topics get offset 0 if they have no
-/// offset.
+/// `pollGroup`, `heartbeat` and `commitMemberOffsets`. If the request lists only some of a topic's partitions, those of
+/// the rest that have no committed offset are set to 0.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/offsets", operation_id = "commitOffsets", tag = "groups", params(GroupPath),
     request_body(content = CommitOffsets, content_type = "application/json"),
@@ -240,8 +240,8 @@ async fn delete_offsets(
 
 /// Commit a member's offsets
 ///
-/// Commits offsets for the member's partitions between polls. Use it together with `ack: false` polls if you process
-/// records out of order. Offsets may also move backward.
+/// Commits offsets for the member's partitions between polls. If you process records out of order, poll with `ack:
+/// false` so that polling commits nothing, and commit with this request. Offsets may also move backward.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/members/{member}/offsets", operation_id = "commitMemberOffsets", tag = "groups",
     params(GroupMemberPath), request_body(content = CommitMemberOffsets, content_type = "application/json"),

@@ -256,7 +256,8 @@ struct TrafficHistory {
     interval_ms: u32,
     /// The rates averaged over the last 30 seconds.
     current: TrafficRates,
-    /// The samples, oldest first. While more than 1,000 topics are in use, the less busy ones have only recent samples.
+    /// The throughput samples, oldest first. While more than 1,000 topics are in use, the less busy ones have only
+    /// recent samples.
     samples: Vec<TrafficRates>,
 }
 
@@ -298,10 +299,10 @@ struct TopicStatsItem {
     size_bytes: u64,
     /// The rates averaged over the last 30 seconds.
     rates: TrafficRates,
-    /// The number of groups with offsets in the topic, as of the last sample.
+    /// The number of groups with offsets in the topic, when statistics were last collected.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     group_count: usize,
-    /// The lag of the group that is furthest behind in the topic, at the last sample.
+    /// The largest lag of any consumer group in this topic, in records, when statistics were last collected.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lag_records: u64,
 }
@@ -384,8 +385,8 @@ struct GroupHistory {
     stalled_seconds: f64,
     /// The rates averaged over the last 30 seconds.
     current: GroupRates,
-    /// The samples, oldest first. While more than 1,000 groups are in use, those with the least lag have only recent
-    /// samples.
+    /// The samples of the group's lag and rates, oldest first. While more than 1,000 groups are in use, those with the
+    /// least lag have only recent samples.
     samples: Vec<GroupRates>,
 }
 

@@ -55,7 +55,7 @@ struct QueuePage {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"signing_secret": "whsec_…"}))]
 struct SigningSecret {
-    /// The secret that signs the queue's pushes. It is never shown again.
+    /// The secret that signs the queue's webhook requests. It is never shown again.
     signing_secret: String,
 }
 
@@ -108,7 +108,8 @@ async fn ensure_queue(
 
 /// Describe a queue
 ///
-/// Returns the queue's settings, its statistics, the keys with the most records, and the status of its pushes.
+/// Returns the queue's settings, its statistics, the record keys with the largest backlogs, and the status of its
+/// webhook deliveries.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}", operation_id = "getQueue", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The queue", body = QueueDetail))
@@ -121,8 +122,8 @@ async fn get_queue(state: ApiState, path: QueuePath, _: Query<NoParameters>) -> 
 
 /// Change a queue
 ///
-/// Changes the settings in the request. If the request sets `push` or `dead_letter_topic`, the queue runs with the
-/// caller's permissions from then on.
+/// Changes the settings in the request. If the request sets `push` or `dead_letter_topic`, the queue sends webhook
+/// requests and writes dead letters with the caller's permissions from then on.
 #[utoipa::path(
     patch, path = "/v1/queues/{queue}", operation_id = "alterQueue", tag = "queues", params(QueuePath),
     request_body(content = QueueSettingsRequest, content_type = "application/json"),
@@ -165,8 +166,8 @@ async fn delete_push(state: ApiState, path: QueuePath, _: Query<NoParameters>) -
 
 /// Rotate the signing secret
 ///
-/// Generates a new secret for signing pushes. For 24 hours, each push is signed with both the new and the previous
-/// secret.
+/// Generates a new secret for signing the queue's webhook requests. For 24 hours, each request is signed with both the
+/// new and the previous secret.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/push/secret", operation_id = "rotatePushSecret", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The new secret", body = SigningSecret))
@@ -178,7 +179,8 @@ async fn rotate_push_secret(state: ApiState, path: QueuePath, _: Query<NoParamet
 
 /// Test the endpoint
 ///
-/// Sends one signed request of the type `tidegate.test`, without records, from this node.
+/// Makes this node send one signed test request to the queue's webhook endpoint. The request has the type
+/// `tidegate.test` and contains no records.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/push/test", operation_id = "testPush", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The endpoint's response, or why there was none", body = PushResult))

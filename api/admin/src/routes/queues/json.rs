@@ -17,7 +17,8 @@ const KEY_BYTES_SHOWN: usize = 256;
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["flights"], "order": "key"}))]
 pub(super) struct QueueSettingsRequest {
-    /// The topics that the queue reads. If a topic is removed from the list, its unfinished records are skipped.
+    /// The topics that the queue reads. If a topic is removed from the list, the queue skips that topic's records that
+    /// still await delivery or acknowledgement.
     #[schema(nullable = false, min_items = 1, max_items = 100)]
     topics: Option<Vec<String>>,
     /// Where the queue starts reading newly added topics: `earliest` or `latest`.
@@ -45,8 +46,8 @@ pub(super) struct QueueSettingsRequest {
     /// What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them.
     #[schema(value_type = Option<String>, nullable = false, default = "count", pattern = "^(count|dead_letter)$")]
     on_expiry: Option<OnExpiry>,
-    /// The dead-letter topic, which is created if it does not exist. The default is `<queue>.dlq`. With an empty
-    /// string, dead letters are only counted.
+    /// The dead-letter topic, which is created if it does not exist. The default is `<queue>.dlq`. An empty string
+    /// means no topic: records that fail permanently are then counted, but not copied anywhere.
     #[schema(nullable = false)]
     dead_letter_topic: Option<String>,
     /// Whether the queue is paused. A paused queue neither reads nor delivers records. Existing leases keep running,
@@ -55,9 +56,9 @@ pub(super) struct QueueSettingsRequest {
     paused: Option<bool>,
     #[schema(value_type = PushRequest, required = false)]
     push: Option<PushRequest>,
-    /// The user as whom the queue writes dead letters and pushes records, such as `User:shop`. Naming a user other than
-    /// the caller requires `alter` on the cluster. This field is ignored when a create request checks whether an
-    /// existing queue has the same settings.
+    /// The user whose permissions the queue uses to write dead letters and to send records to its webhook, such as
+    /// `User:shop`. Naming a user other than the caller requires `alter` on the cluster. This field is ignored when a
+    /// create request checks whether an existing queue has the same settings.
     #[schema(nullable = false)]
     runs_as: Option<String>,
 }
@@ -221,26 +222,27 @@ pub(super) struct QueueDetail {
     /// What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them.
     #[schema(value_type = String)]
     on_expiry: OnExpiry,
-    /// The dead-letter topic; empty if dead letters are only counted.
+    /// The topic to which the queue copies records that fail permanently. Empty if the queue only counts those records.
     dead_letter_topic: String,
     /// Whether delivery is paused.
     paused: bool,
     #[schema(value_type = QueuePush, required = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     push: Option<QueuePush>,
-    /// The secret that signs the queue's pushes. It is returned only by the request that generated it.
+    /// The secret that signs the queue's webhook requests. It is returned only by the request that generated it.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) signing_secret: Option<String>,
     /// When the queue was created, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     created_at: i64,
-    /// The user whose permissions apply to the queue's dead letters and pushes. Absent if authentication is disabled,
-    /// or if the caller lacks `describe_configs` on the queue.
+    /// The user whose permissions the queue uses to write dead letters and to send records to its webhook. Absent if
+    /// authentication is disabled, or if the caller lacks `describe_configs` on the queue.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     runs_as: Option<String>,
-    /// True if pushes and dead-lettering have stopped because the credential that set them up is no longer valid.
+    /// True if the queue has stopped sending webhook requests and writing dead letters, because the credential with
+    /// which they were configured is no longer valid.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     credential_ended: bool,
@@ -280,7 +282,8 @@ struct QueuePush {
     format: PushFormat,
 }
 
-/// A queue's statistics. Absent in the response to an update, and in a list if the coordinator did not respond.
+/// A queue's statistics. The response to a change of the queue omits them. A list of queues omits them for each queue
+/// whose coordinator did not respond.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "unread": 0, "ready": 12, "blocked": 40, "delayed": 2, "leased": 8, "dead_lettering": 0, "dead": 1,
@@ -298,7 +301,7 @@ struct QueueStatus {
     /// The number of records that are blocked by an earlier record with the same key.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     blocked: usize,
-    /// The number of records that are waiting for their due time or their backoff.
+    /// The number of records that are waiting for their scheduled delivery time, or for a retry after a failure.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     delayed: usize,
     /// The number of records that are leased to workers.
@@ -311,7 +314,8 @@ struct QueueStatus {
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     dead: u64,
     totals: QueueTotals,
-    /// The age of the next ready record in seconds, based on its timestamp or its due time. Absent if none is ready.
+    /// The age in seconds of the next record that a worker would receive, measured from its timestamp or its scheduled
+    /// delivery time. Absent if no record is ready for delivery.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_ready_seconds: Option<f64>,
@@ -350,7 +354,8 @@ struct QueueTotals {
     /// Records that compaction removed before they were delivered.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     compacted: u64,
-    /// Records that were deleted from their topic before they were finished. A dead letter reports each lost range.
+    /// Records that were deleted from their topic before the queue had finished processing them. The queue reports each
+    /// lost offset range with a record in its dead-letter topic.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lost: u64,
     /// Records that were still awaiting delivery or acknowledgement when a seek moved the queue.
@@ -382,7 +387,7 @@ struct QueueKey {
     /// The number of unfinished records with this key.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: usize,
-    /// The state of the key's first record.
+    /// The delivery state of the first record in this key's backlog.
     #[schema(value_type = String)]
     state: tidegate_model::queues::RecordState,
     /// How many times the key's first record has failed.
@@ -393,12 +398,13 @@ struct QueueKey {
     error: Option<String>,
 }
 
-/// Only in `getQueue`: the status of the queue's pushes. It is reset when the queue is changed or its coordinator
-/// moves.
+/// The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is
+/// changed or its coordinator moves.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"breaker_open": false, "window": 16, "attempts": []}))]
 struct QueuePushStatus {
-    /// Whether the circuit breaker is open: the endpoint is considered down and receives only probes.
+    /// Whether the circuit breaker is open: the webhook endpoint is considered down and receives only occasional trial
+    /// requests.
     breaker_open: bool,
     /// The current limit on concurrent requests to the push endpoint.
     window: u32,

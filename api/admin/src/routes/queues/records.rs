@@ -44,12 +44,12 @@ enum StateName {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct PeekQuery {
-    /// Return only records in this state. Without `key`, the default is `ready`. `dead` selects the dead letters that
-    /// have been neither redriven nor discarded.
+    /// Return only records in this delivery state. The default is `ready`, unless `key` is given. `dead` selects the
+    /// dead letters that have been neither sent back for delivery nor discarded.
     #[param(value_type = Option<String>, nullable = false, pattern = "^(ready|blocked|delayed|leased|dead_lettering|dead)$")]
     state: Option<StateName>,
-    /// For a queue with the order `key`: return only this key's unfinished records, in order. Delayed records are
-    /// omitted until they are due.
+    /// Return only the pending records with this key, in order. Applies to queues that deliver in key order. Delayed
+    /// records are omitted until they are due.
     #[param(nullable = false)]
     key: Option<String>,
     /// With `state=dead`: the offset in the dead-letter topic at which to start.
@@ -115,7 +115,8 @@ struct DeadLetterOffset(#[expect(dead_code, reason = "it is a schema")] u64);
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"count": 17}))]
 struct DeadLettersChosen {
-    /// The number of dead letters affected, excluding any that had already been redriven or discarded.
+    /// The number of dead letters that this request sent back for delivery or discarded. Dead letters that an earlier
+    /// request had handled are not counted.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     count: u64,
 }
@@ -133,8 +134,8 @@ struct SeekQueue {
     /// With `to` or `timestamp`: seek only in this topic.
     #[schema(nullable = false)]
     topic: Option<String>,
-    /// Seek to these positions, in the format that `getQueuePositions` returns. Dead letters that the positions mark as
-    /// finished are discarded.
+    /// Seek to these positions, in the format that `getQueuePositions` returns. A position in the dead-letter topic
+    /// discards the dead letters that it marks as finished.
     #[schema(nullable = false)]
     positions: Option<Vec<QueueSeekPosition>>,
 }
@@ -320,8 +321,9 @@ async fn choose(
 
 /// Get a queue's positions
 ///
-/// Returns the offsets that the queue has not finished. If there are more than 10,000 ranges, the ranges that are
-/// closest together are merged, so some finished offsets are reported as unfinished.
+/// Returns, for each partition, the next offset that the queue will read, and the earlier offset ranges that it has not
+/// finished processing. If there are more than 10,000 ranges, the ranges that are closest together are merged, so some
+/// finished offsets are reported as unfinished.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}/positions", operation_id = "getQueuePositions", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The positions", body = QueuePositions))

@@ -91,7 +91,7 @@ struct ImportQueue {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"index": 0, "topic": "orders", "partition": 0}))]
 struct ImportQueueSource {
-    /// The partition's `index` in the snapshot.
+    /// The `index` that identifies this partition in the `sources` list of the exported queue snapshot.
     index: u32,
     /// The topic.
     topic: String,
@@ -102,9 +102,10 @@ struct ImportQueueSource {
 
 /// Export a queue's state
 ///
-/// Returns one part of a snapshot. The snapshot contains each unfinished record's failure count and backoff, and which
-/// dead letters were redriven or discarded. Request each further part within 30 seconds. After 409
-/// `snapshot-interrupted`, start again with part 0. The caller also needs `read` on the queue's topics.
+/// Returns a snapshot of the queue's delivery state, one part per request. The snapshot contains each unfinished
+/// record's failure count and backoff, and which dead letters were redriven or discarded. Request each further part
+/// within 30 seconds. After 409 `snapshot-interrupted`, start again with part 0. The caller also needs `read` on the
+/// queue's topics.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}/snapshot", operation_id = "exportQueue", tag = "queues", params(QueuePath, ExportQuery),
     responses((status = 200, description = "The part", body = QueueSnapshotPart))
@@ -131,10 +132,10 @@ async fn export_queue(
 
 /// Import a queue's state
 ///
-/// Replaces the queue's state in the given partitions with the state from a snapshot. The queue must be paused, unless
-/// the topics of those partitions are being restored. Records that were leased become ready again. After 409
-/// `snapshot-interrupted`, start again with part 0 and a new `import_id`. The caller also needs `read` on the queue and
-/// its topics.
+/// Replaces the queue's state in the given partitions with the state from a snapshot. Pause the queue first. Pausing is
+/// unnecessary only while the partitions' topics are being restored from a backup. Records that were leased become
+/// ready again. After 409 `snapshot-interrupted`, start again with part 0 and a new `import_id`. The caller also needs
+/// `read` on the queue and its topics.
 #[utoipa::path(
     put, path = "/v1/queues/{queue}/snapshot", operation_id = "importQueue", tag = "queues", params(QueuePath),
     request_body(content = ImportQueue, content_type = "application/json"),

@@ -37,9 +37,10 @@ struct Acl {
     /// `allow` (the default) or `deny`.
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(allow|deny)$")]
     permission: Option<Permission>,
-    /// The operation. Allowing any operation also allows `describe`. Groups support `read`, `delete` and `describe`,
-    /// and the cluster supports `alter` and `describe`; both also support `alter_configs` and `describe_configs`.
-    /// Transactional ids support `write` and `describe`.
+    /// The operation that the ACL allows or denies. Allowing any operation also allows `describe`.
+    ///
+    /// Groups support `read`, `delete`, `describe`, `alter_configs` and `describe_configs`. The cluster supports
+    /// `alter`, `describe`, `alter_configs` and `describe_configs`. Transactional ids support `write` and `describe`.
     #[schema(value_type = String, pattern = "^(all|read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
     operation: Operation,
     /// `topic`, `group`, `transactional_id` or `cluster`.
@@ -131,8 +132,9 @@ impl From<&security::Acl> for AclDetail {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"template": "consumer", "principal": "User:alice", "topic": {"name": "flights"}, "group": {"prefix": "alice-"}}))]
 struct Grant {
-    /// `producer` writes to `topic`. `consumer` reads `topic` in `group`. `browser_tail` reads `topic`. `operator`
-    /// manages the cluster and all topics and groups, but reads and writes no records.
+    /// Which predefined set of ACLs to use. `producer` writes to `topic`. `consumer` reads `topic` in `group`.
+    /// `browser_tail` reads `topic`. `operator` manages the cluster and all topics and groups, but reads and writes no
+    /// records.
     #[schema(value_type = String, pattern = "^(producer|consumer|browser_tail|operator)$")]
     template: Template,
     /// `User:NAME`, `Group:NAME`, or `User:*` for every user.

@@ -83,8 +83,8 @@ fn encode(accounts: &Accounts, permit: &mut Permit) -> Result<Vec<u8>, ApiError>
 ///
 /// Adds the entries of an export to the accounts. Send all entries in order, in one request or in several. The cluster
 /// applies each entry only once, so a request is safe to retry. Once it has imported a complete export, the cluster
-/// rejects any other export with 422 and the rule `imported-before`. If a different user already has the name of a user
-/// in the export (except `admin`), the response is 409 `cluster-change-refused`.
+/// rejects any other export with 422 and the rule `imported-before`. If an imported user's name is already taken by a
+/// different user, the response is 409 `cluster-change-refused`. The name `admin` is exempt from this check.
 #[utoipa::path(
     post, path = "/v1/security/import", operation_id = "importAccounts", tag = "security",
     request_body(content = AccountImport, content_type = "application/json"),

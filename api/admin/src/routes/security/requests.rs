@@ -199,15 +199,16 @@ pub(super) struct CreateToken {
     /// A human-readable label.
     #[schema(nullable = false, max_length = 128)]
     name: Option<String>,
-    /// The lifetime in ms. A token lasts 10 minutes by default and 30 days at most, and expires no later than the
-    /// credential that mints it. A key does not expire by default.
+    /// The lifetime in ms. For a token, the default is 10 minutes and the maximum is 30 days. A token never outlives
+    /// the credential that created it. An API key does not expire by default.
     #[schema(nullable = false, minimum = 1, maximum = 315_360_000_000_i64)]
     expires_in_ms: Option<u64>,
     #[schema(value_type = TokenScope, required = false)]
     scope: Option<TokenScope>,
     #[schema(value_type = Rate, required = false)]
     rate: Option<Rate>,
-    /// Whether this credential may mint tokens. The default is true unless it has a scope.
+    /// Whether the new token or API key may create further tokens. The default is false if `scope` is set, and true
+    /// otherwise.
     #[schema(nullable = false)]
     can_mint: Option<bool>,
 }

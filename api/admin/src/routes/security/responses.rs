@@ -159,8 +159,8 @@ pub(super) struct TokenDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
-    /// The kind of credential: `key` (an API key), `token`, or `ticket` (a reusable credential for one URL path, which
-    /// `name` then shows).
+    /// The kind of credential: `key` (an API key), `token` or `ticket`. A ticket is valid for only one URL path, which
+    /// is given in `name`.
     kind: &'static str,
     /// The user that the token belongs to.
     principal: String,
@@ -215,8 +215,8 @@ impl TokenDetail {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"stalled_queues": ["hooks"], "aborted_transactions": []}))]
 pub(super) struct Revocation {
-    /// The queues that stopped pushing and dead-lettering because they used the revoked credential. To resume a queue,
-    /// set its `push` or `dead_letter_topic` again.
+    /// The queues that stopped sending webhook requests and writing dead letters because they used the revoked
+    /// credential. To resume a queue, set its `push` or `dead_letter_topic` again.
     stalled_queues: Vec<String>,
     /// The open transactions that were aborted. Absent if a coordinator did not respond in time; its transactions are
     /// still aborted.

@@ -53,7 +53,7 @@ struct CallerDetail {
     method: &'static str,
     /// Whether the caller bypasses ACLs. A token's scope still applies.
     super_user: bool,
-    /// The id of the caller's token or key.
+    /// The id of the token or API key with which the caller authenticated.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     token_id: Option<String>,

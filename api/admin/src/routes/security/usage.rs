@@ -36,10 +36,12 @@ struct UsageQuery {
 struct UsageItem {
     /// The user. Anything that was stored without an owner is attributed to `User:ANONYMOUS`.
     principal: String,
-    /// The resource, whose name ends with its unit. `producer_names` and `token_bytes` are cluster-wide. `group_bytes`
-    /// and `replicas` are reported for the coordinator or node on which the user is closest to its limit. The resources
-    /// that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`,
-    /// are reported for the responding node. Later versions may add resources.
+    /// The name of the limited resource. Later versions may add resources.
+    ///
+    /// Where usage is measured depends on the resource. `producer_names` and `token_bytes` are counted across the
+    /// cluster. `group_bytes` is counted per coordinator and `replicas` per node; the one where the user is closest to
+    /// its limit is shown. The others, such as `request_bytes`, `response_bytes` and `push_connections`, are counted on
+    /// the responding node.
     #[schema(value_type = String)]
     resource: &'static str,
     /// How much of the resource the user holds.

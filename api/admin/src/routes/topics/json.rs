@@ -165,7 +165,7 @@ pub(crate) struct TopicDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
-    /// The topic's health report, which lists the current faults of its partitions and of the disk.
+    /// The topic's health report, which lists current problems such as offline partitions and a full disk.
     health: Health,
 }
 
@@ -193,7 +193,7 @@ pub(crate) struct PartitionDetail {
     #[serde(skip_serializing_if = "Option::is_none")]
     earliest_offset: Option<u64>,
     /// The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition, and
-    /// while a new leader has too few replicas to know which records were acknowledged.
+    /// after a leader change until enough replicas are available to establish the high watermark.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,

@@ -5,7 +5,7 @@ use tidegate_api::error::ApiError;
 use tidegate_api::request::{PartitionPath, Query, partition_of};
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
-use tidegate_cluster::{OffsetAnswer, OffsetQuery};
+use tidegate_cluster::{OffsetLookup, OffsetQuery};
 use tidegate_types::PartitionIndex;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -21,8 +21,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[serde(default)]
 struct OffsetsQuery {
     /// Look up the `earliest` offset, the `latest` (the last stable offset), or the record with the largest timestamp
-    /// (`max_timestamp`). While acknowledged records may still be above the high watermark, `latest` and any lookup
-    /// that finds no match fail with 503 `leader-unavailable`.
+    /// (`max_timestamp`). A new leader's high watermark can lag behind the acknowledged records. Until it has caught
+    /// up, `latest` fails with 503 `leader-unavailable`, and so does any lookup that finds no record.
     #[param(inline, nullable = false)]
     at: Option<OffsetParam>,
     /// Look up the first record with at least this timestamp, in ms since 1970-01-01 UTC.
@@ -79,8 +79,8 @@ struct PartitionOffsets {
     /// The offset after the last readable record, ignoring transaction markers and aborted records.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records_end: u64,
-    /// Present and true while the leader does not know the end of the partition. `latest_offset`, `last_stable_offset`
-    /// and `records_end` are then only lower bounds.
+    /// Present and true while a new leader's high watermark may still lag behind the acknowledged records.
+    /// `latest_offset`, `last_stable_offset` and `records_end` are then only lower bounds.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     end_unknown: Option<bool>,
@@ -98,7 +98,7 @@ struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
-    fn new(partition: PartitionIndex, offsets: &OffsetAnswer) -> Self {
+    fn new(partition: PartitionIndex, offsets: &OffsetLookup) -> Self {
         Self {
             partition: partition.get(),
             earliest_offset: offsets.earliest.get(),
@@ -115,9 +115,9 @@ impl PartitionOffsets {
 
 /// Look up offsets
 ///
-/// Returns a partition's earliest and latest offset. With `at` or `timestamp`, it also returns the matching offset.
-/// While the leader does not yet know the end of the partition, the only lookups that succeed are `at=earliest` and a
-/// `timestamp` that matches a record.
+/// Returns a partition's earliest and latest offset. With `at` or `timestamp`, it also returns the matching offset. A
+/// new leader's high watermark can lag behind the acknowledged records. Until it has caught up, the only lookups that
+/// succeed are `at=earliest` and a `timestamp` that matches a record.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/offsets", operation_id = "getOffsets", tag = "records",
     params(PartitionPath, OffsetsQuery),

@@ -26,8 +26,9 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 
 /// Get a topic's history
 ///
-/// Returns the information that keeps clients' cursors valid across a restore. A backup saves it after the records, and
-/// the restore passes it to `finishRestore`.
+/// Returns the topic's leader epochs and missing offset ranges. They are needed to keep consumers' cursors (saved read
+/// positions) valid after a restore. A backup saves this response after the records, and the restore passes it to
+/// `finishRestore`.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/history", operation_id = "getTopicHistory", tag = "topics", params(TopicPath),
     responses((status = 200, description = "The history", body = TopicHistory))
@@ -39,10 +40,11 @@ async fn get_topic_history(state: ApiState, path: TopicPath, _: Query<NoParamete
 
 /// Start restoring a topic
 ///
-/// Creates the topic if it does not exist, and closes it until `finishRestore`: clients get 503 `topic-restoring`, and
-/// groups do not read it. A closed topic accepts only `produceBatches` with `expected_offset`, trims, and commits of
-/// group offsets. An existing topic keeps its settings, and closing it requires the `delete` permission. The request is
-/// safe to retry.
+/// Creates the topic if it does not exist, and closes it to clients until `finishRestore`. Meanwhile, clients get 503
+/// `topic-restoring`, and groups do not read the topic. Only the requests that a restore needs are accepted:
+/// `produceBatches` with `expected_offset`, trimming a partition, and committing group offsets.
+///
+/// An existing topic keeps its settings, and closing it requires the `delete` permission. The request is safe to retry.
 #[utoipa::path(
     put, path = "/v1/topics/{topic}/restore", operation_id = "beginRestore", tag = "topics", params(TopicPath),
     request_body(content = BeginRestore, content_type = "application/json"),
@@ -63,9 +65,9 @@ async fn begin_restore(
 
 /// Finish restoring a topic
 ///
-/// Opens the restored topic to clients. From then on, the topic accepts the cursors (saved read positions) of the
-/// earlier incarnations that `history` lists. A consumer whose cursor is beyond the restored records is sent a `gap`.
-/// If no restore is in progress, nothing changes.
+/// Opens the restored topic to clients. Consumers can resume with their cursors (saved read positions) from the
+/// backed-up topic, which `history` describes. If a cursor is beyond the restored records, the consumer is notified
+/// with a `gap`. If no restore is in progress, nothing changes.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/restore/finish", operation_id = "finishRestore", tag = "topics", params(TopicPath),
     request_body(content = FinishRestore, content_type = "application/json"),
@@ -133,8 +135,8 @@ struct TopicHistory {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"log_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "partitions": [{"end_offset": 1042, "epochs": []}]}))]
 struct HistoryLog {
-    /// Identifies this incarnation of the topic in consumers' cursors and in files. It differs from `topic_id` after a
-    /// restore.
+    /// The internal id of this incarnation of the topic, which is used in consumers' cursors and on disk. A restored
+    /// topic gets a new `log_id` even if it keeps its `topic_id`.
     log_id: Uuid,
     /// The partitions, ordered by number.
     partitions: Vec<HistoryPartition>,
@@ -144,7 +146,7 @@ struct HistoryLog {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"end_offset": 1042, "epochs": [{"leader_epoch": 0, "end_offset": 500}]}))]
 struct HistoryPartition {
-    /// The offset (exclusive) up to which the current topic has the records that this incarnation of the partition had.
+    /// The end offset (exclusive) of the records that this incarnation of the partition shares with the current topic.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     end_offset: u64,
     /// The leader epochs that have ended, ascending.
@@ -164,7 +166,8 @@ struct HistoryEpoch {
     end_offset: u64,
 }
 
-/// The records that are missing between a partition's start and its end.
+/// Describes what is missing from the middle of a partition's log: offset ranges that a backup lacked, and tombstones
+/// that compaction removed.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"partition": 0, "tombstone_horizon": 17, "holes": []}))]
 struct RemovedRecords {

@@ -90,7 +90,7 @@ pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
     Ok(Some(acl))
 }
 
-/// Converts an ACL to the only Kafka response structure that has all of its fields.
+/// Converts an ACL to Kafka's representation. `DeleteAclsMatchingAcl` is used because it has all of an ACL's fields.
 pub(super) fn write(acl: &Acl) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl::default()
         .with_error_message(None)

@@ -14,7 +14,7 @@ use tidegate_types::{NodeId, PartitionIndex};
 
 /// Maximum number of items in a request, and of partitions that it creates. Kafka's controller has the same limit.
 pub(super) const ITEMS_MAX: usize = 10_000;
-/// Approximate memory for one config or synonym in a response before encoding. One described resource has dozens.
+/// The estimated memory that one config or synonym takes in an admin response before it is encoded.
 pub(super) const CONFIG_BYTES: usize = 192;
 
 /// The error code and message for one item of an admin request, such as a topic. The default means success.

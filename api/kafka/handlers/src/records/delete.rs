@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 /// The sentinel offset in `DeleteRecords` that deletes all records below the last stable offset.
 const END: i64 = -1;
-/// The request's timeout is clamped to these bounds. After the timeout, no further partition starts deleting records.
+/// The lower bound for a `DeleteRecords` request's timeout. A shorter timeout is raised to this value.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const TIMEOUT_MAX: Duration = Duration::from_mins(2);
 

@@ -29,8 +29,8 @@ const CLOSE: i32 = -1;
 const RECORDS_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(55);
-/// How long a redriven record (a dead letter queued for redelivery) is postponed if this share session does not fetch
-/// the record's original partition.
+/// How long to postpone a dead letter's redelivery when it was handed to a share consumer that does not fetch the
+/// record's original partition, and so cannot receive it.
 const FOREIGN_DELAY_MS: u32 = 1_000;
 
 /// Acknowledgements for a range of offsets: either one type for the whole range, or one type per offset.
@@ -171,8 +171,9 @@ fn enter<'s>(
     Ok(session)
 }
 
-/// Converts a request's acknowledgement batches. One invalid batch causes all batches of its partition to be ignored.
-/// An offset that the session does not hold is reported as a partition error, but the other offsets still apply.
+/// Converts a share consumer's acknowledgement batches into acknowledgements of queue records. If a batch is invalid,
+/// all batches of its partition are ignored. Acknowledging an offset that the consumer has not acquired sets an error
+/// for the partition, but the other offsets are still acknowledged.
 fn read_acks(
     context: &Context,
     session: &mut ShareSession,
@@ -222,7 +223,8 @@ fn read_acks(
     acks
 }
 
-/// Applies acknowledgements without fetching. When a session closes, the records that it still holds are nacked.
+/// Applies a share consumer's acknowledgements without fetching. If the request closes the share session, the records
+/// that are still acquired count as failed deliveries.
 async fn settle(
     context: &Context,
     slot: &mut Option<ShareSession>,

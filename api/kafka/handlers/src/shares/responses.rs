@@ -17,8 +17,8 @@ use tidegate_kafka::share_session::PartitionKey;
 use tidegate_kafka::wire::{Body, WireError};
 use tidegate_types::batch::BatchBase;
 
-/// The response version that the protocol library can encode. It also serves version 2 of `ShareFetch`, whose response
-/// has the same format.
+/// The version in which share responses are encoded, because the protocol library supports no later one. `ShareFetch`
+/// responses have the same format in versions 1 and 2.
 const ENCODED_VERSION: i16 = 1;
 
 /// An error that fails a whole share request rather than one partition.

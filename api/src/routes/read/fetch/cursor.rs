@@ -58,8 +58,8 @@ impl CursorStart {
         })
     }
 
-    /// Checks that a fetch from the client's cursor up to `end` has no gap: the log was not truncated below the cursor,
-    /// a restore from backup left out none of the offsets, and compaction removed no tombstone that the client needs.
+    /// Checks that a fetch from the client's cursor up to `end` misses no records. Records can be missing because the
+    /// log was truncated, because a restored backup lacked them, or because compaction removed unread tombstones.
     ///
     /// # Errors
     /// 416 `offset-out-of-range` if records are missing, unless `reset` tells the fetch to continue.

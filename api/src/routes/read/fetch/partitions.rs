@@ -28,7 +28,8 @@ use crate::state::ApiState;
 /// The maximum number of partitions in one request.
 pub(in crate::routes) const PARTITIONS_MAX: usize = 10_000;
 
-/// The maximum wait of a request that skipped a leaderless partition, so that the next request can find a new leader.
+/// The longest that a multi-partition fetch waits for records if it had to skip a leaderless partition. It is short so
+/// that the client soon fetches again, when the partition may have a leader.
 const OFFLINE_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
@@ -175,8 +176,8 @@ async fn fetch_partitions(
     page::respond(gateway, fetched, page_limits, ignored, rest).await
 }
 
-/// Removes from a fetch the leaderless partitions that were requested by offset, and returns them, so that the other
-/// partitions can still be read. Removes nothing if no partition would remain.
+/// Removes leaderless partitions from a fetch and returns them, so that the other partitions can still be read. Only
+/// partitions with an explicit start offset are removed. If no partition would remain, none is removed.
 fn take_offline(gateway: &Gateway, from: &mut Vec<(TopicPartition, StartPosition)>) -> HashMap<TopicPartition, Offset> {
     let kept_offset = |(partition, start): &(TopicPartition, StartPosition)| match start {
         StartPosition::Offset(offset) if gateway.is_offline(partition) => {

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::contacts::Contacts;
 use super::raft::{EntryRecord, LogIdRecord, Member, SnapshotRecord, TypeConfig, VoteRecord};
 
-/// The pause before the next call to a node that could not be reached.
+/// The pause before the next Raft RPC to a node that could not be reached.
 const BACKOFF: Duration = Duration::from_millis(200);
 
 /// The size of one part of a snapshot, in bytes.
@@ -152,7 +152,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// Sends Raft's calls to one member.
+/// Sends Raft RPCs to one member of the metadata quorum.
 #[derive(Debug)]
 pub(super) struct MemberClient {
     peer: PeerClient,

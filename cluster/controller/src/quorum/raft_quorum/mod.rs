@@ -207,8 +207,8 @@ impl RaftQuorum {
         Member { peer_address: self.config.peer_address.clone(), store_id: self.me.store_id }
     }
 
-    /// Makes this node the leader if it is the sole voter. The store id must match too, because a replacement node may
-    /// find its predecessor listed as the sole voter in an old entry.
+    /// Runs at startup. If this node is the quorum's only voter, makes it the leader without waiting for an election
+    /// timeout. Also creates the cluster if the node is configured to bootstrap one.
     async fn resume(&self) -> Result<(), QuorumError> {
         let (role, voters, known) = self.membership_state().await?;
         let is_sole_voter =

@@ -124,7 +124,7 @@ impl RaftQuorum {
         Ok(json(&self.write_here(parse(&request.body)?).await))
     }
 
-    /// Returns a rejection if the command needs a higher cluster version than this node has applied.
+    /// Returns a rejection if the command needs a higher cluster version than the one in this node's metadata.
     fn refuse_too_new(&self, command: &Command) -> Option<ProposalResult> {
         let published = self.published.borrow();
         let rejection = command.rejection_at(published.image.cluster_version)?;

@@ -64,8 +64,8 @@ fn release(topics: &mut [TopicAllotments], sizes: &[usize], subscriber: usize, c
     }
 }
 
-/// Gives each topic's free partitions to the subscribers that have the fewest partitions of that topic. Large topics
-/// come last, because they can fill any remaining shortfall.
+/// Gives each topic's unassigned partitions to the subscribers that have the fewest partitions of that topic. Large
+/// topics are handled last, so that their partitions can even out the members' totals.
 fn hand_out(topics: &mut [TopicAllotments], sizes: &[usize], missing: &mut [usize]) {
     let mut order: Vec<usize> = (0..topics.len()).filter(|topic| topics[*topic].free > 0).collect();
     order.sort_by_key(|topic| sizes[*topic]);

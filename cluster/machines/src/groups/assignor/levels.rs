@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use super::allotments::TopicAllotments;
 
-/// The maximum number of rounds over all topics. Two or three usually suffice, and `flow` removes any remaining
-/// imbalance.
+/// The maximum number of balancing passes over all topics. Two or three usually suffice.
 const ROUNDS_MAX: usize = 16;
 
 /// Computes approximately balanced partition counts for all topics. `loads` has each member's total number of

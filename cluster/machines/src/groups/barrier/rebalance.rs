@@ -93,8 +93,8 @@ impl Barrier {
         }
     }
 
-    /// Fences the earlier instance of a static member. Returns the join response if the group is stable and keeps its
-    /// assignor, so that no rebalance is needed.
+    /// Replaces a static member's old member id when the member rejoins, and fences the old id. Returns the `JoinGroup`
+    /// response if no rebalance is needed, which is the case if the group is stable and its assignor stays the same.
     fn succeed(
         &mut self,
         old_id: MemberId,

@@ -121,8 +121,8 @@ impl GroupCoordinator {
         });
     }
 
-    /// Restores the classic groups after a replay. If the log ends in the middle of a protocol conversion, the group
-    /// remains classic.
+    /// Rebuilds the groups that use Kafka's classic rebalance protocol, after the log has been replayed. A group whose
+    /// conversion to server-side assignment was interrupted stays classic.
     pub(crate) fn begin_barriers(&mut self, batch: &mut CallBatch) {
         let classic = self.groups.iter().filter_map(|(id, group)| {
             Some((id.clone(), Barrier::load(group.generation.as_ref()?, group.epoch.unwrap_or(0), batch.now)))

@@ -75,9 +75,12 @@ impl GroupCoordinator {
     }
 }
 
-/// Converts a classic group's members for assignment by the coordinator, skipping those that have never been part of a
-/// generation. Returns `None` if a subscription or assignment cannot be decoded, two members have the same partition,
-/// or the coordinator cannot replace the clients' assignor.
+/// Converts a classic group's members for server-side assignment. Members that have never completed a join are skipped.
+/// Returns `None` in these cases:
+///
+/// - A subscription or an assignment cannot be decoded.
+/// - Two members have the same partition.
+/// - The clients use an assignor that the coordinator cannot replace.
 fn convert(barrier: &Barrier, image: &MetadataImage) -> Option<Vec<Converted>> {
     let mut converted = Vec::new();
     let mut taken = HashSet::new();

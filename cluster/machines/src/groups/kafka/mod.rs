@@ -28,7 +28,7 @@ use super::all_groups::{CallBatch, GroupCoordinator};
 use super::kafka_calls::{KafkaCall, KafkaMember, KafkaReply};
 
 impl KafkaCall {
-    /// The member that makes this call, if the call is a join or a heartbeat.
+    /// The member that sent this request, if it is a join or a heartbeat.
     pub(super) fn member(&self) -> Option<MemberId> {
         match self {
             Self::Join { join, new_id } if join.member_id.is_empty() => Some(new_id.clone()),
@@ -41,7 +41,7 @@ impl KafkaCall {
 }
 
 impl GroupCoordinator {
-    /// Handles a call from a Kafka client.
+    /// Handles a Kafka client's group request, such as `JoinGroup` or `Heartbeat`.
     pub(super) fn decide_kafka(
         &mut self,
         batch: &mut CallBatch,

@@ -44,8 +44,8 @@ const IDLE_TAG: usize = 1_010;
 /// The number of the tagged field, in an offset commit record, that stores when the group stopped reading the topic, in
 /// milliseconds since the Unix epoch.
 const DROPPED_AT_TAG: usize = 1_011;
-/// The tag, in a target epoch record, of the topics whose creation the group is waiting for. Each entry has a type (0
-/// for a name, 1 for a pattern), the text, and a time in milliseconds since the Unix epoch.
+/// The number of the tagged field that lists the topics which a group will read once they are created. Each entry has a
+/// type (0 for a name, 1 for a pattern), the text, and a timestamp in milliseconds.
 const AWAITED_TAG: usize = 1_012;
 /// The tag of the field that says which request (step) of a transaction wrote an offset. The field is omitted for step
 /// 0.

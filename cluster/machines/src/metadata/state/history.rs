@@ -11,8 +11,8 @@ use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
 
 use super::{Changes, MetadataState};
 
-/// The highest leader epoch that is derived from the clock. Such an epoch is a number of elapsed seconds, so this is
-/// about 34 years. The cap keeps a clock that is far ahead from using up more than half of all epochs.
+/// The cap on a leader epoch that is derived from the clock as a number of elapsed seconds (about 34 years). It keeps a
+/// clock that is far ahead from using up more than half of all epochs.
 const AGE_SECONDS_MAX: i32 = i32::MAX / 2;
 /// The start of 2026, before which no topic was created. A restored topic's first leader epoch is at least the number
 /// of seconds since this time, so that it exceeds the epochs of the original topic.

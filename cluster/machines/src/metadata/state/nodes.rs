@@ -18,9 +18,12 @@ use crate::metadata::election::{Effect, mark_at_risk};
 const RECOVERY_EPOCHS: i32 = 10_000;
 
 impl MetadataState {
-    /// Registers a new process of a node, and fences the previous process. The node's replicas leave the ISR. For later
-    /// elections, they are marked as lost if the data directory is new, as possibly lost if acknowledged but unsynced
-    /// writes may be gone, and as restarted in all other cases.
+    /// Registers a node that has started, and fences its previous process. Its replicas leave the ISR, and are marked
+    /// for later leader elections:
+    ///
+    /// - `Lost` if the data directory is new.
+    /// - `MaybeLost` if acknowledged but unsynced writes may be gone.
+    /// - `Restarted` in all other cases.
     pub(super) fn register_node(&mut self, node: Node, changes: &mut Changes) -> Result<(), CommandRejection> {
         let node_id = node.node_id;
         let process = &node.process;

@@ -81,8 +81,9 @@ impl MetadataState {
         }
     }
 
-    /// Stores a node's log end reports, provided that it has stayed online since the metadata entry `since`. A report
-    /// is ignored if its partition has had a leader in the meantime.
+    /// Stores where a node's logs end, so that leaders can be elected for leaderless partitions. The node must have
+    /// stayed online since metadata version `since`. A report is ignored if its partition has had a leader in the
+    /// meantime.
     pub(super) fn report_logs(&mut self, node_id: NodeId, since: u64, logs: &[LogReport], changes: &mut Changes) {
         if self.image.online_since(node_id) != Some(since) {
             return;

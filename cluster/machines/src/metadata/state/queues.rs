@@ -49,8 +49,9 @@ impl MetadataState {
         Ok(())
     }
 
-    /// Handles queues that act with the permissions of a principal that had no user account. If a user with that name
-    /// now exists, the queue is tied to that user, so that deleting the user stops the queue.
+    /// Links queues to newly created user accounts. A queue acts with the permissions of a principal, which need not
+    /// have an account. Once an account with that name exists, the link ensures that deleting the account stops the
+    /// queue.
     pub(super) fn bind_queues_to_users(&mut self, changes: &mut Changes) {
         let bound = |queue: &Arc<QueueDefinition>| {
             let unbound = queue.runs_as.as_ref().filter(|it| it.credential.user_since.is_none())?;
@@ -80,9 +81,10 @@ impl MetadataState {
         if topic.config.cleanup_policy.compact { Err(CommandRejection::CompactedDeadLetters) } else { Ok(()) }
     }
 
-    /// Rejects adding `added` partitions to a topic if the queues that read it would grow too large. Each queue weighs
-    /// 1, plus 1 per 256 partitions. The cluster's total may reach twice `QUEUES_MAX` here, so that topics can still
-    /// grow when no more queues can be created.
+    /// Checks that adding `added` partitions to a topic keeps the cluster's queues within their limit.
+    ///
+    /// Each queue counts as 1, plus 1 per 256 partitions that it reads. This check allows a total of twice
+    /// `QUEUES_MAX`, so that topics can still grow when no more queues can be created.
     pub(super) fn check_growth_of_queues(&self, topic: &Topic, added: usize) -> Result<(), CommandRejection> {
         let queues = || self.image.queues.values();
         let readers = queues().filter(|queue| queue.settings.topics.contains(&topic.name)).count();

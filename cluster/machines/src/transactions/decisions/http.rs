@@ -24,8 +24,8 @@ enum TransactionLookup<'t> {
         holder: Holder,
         open: &'t Transaction,
     },
-    /// The commit or abort has been decided. While its markers are being written, `waits_for` is the transactional id
-    /// to wait on.
+    /// The transaction's commit or abort has been decided. `waits_for` holds its transactional id while the markers are
+    /// still being written, so that a reply can wait for them.
     Decided {
         ended: Ended,
         waits_for: Option<TransactionalId>,
@@ -97,8 +97,8 @@ impl Transactions {
         }
     }
 
-    /// Checks the caller's epoch for a transactional id. Returns `None` if a transaction can start now, and otherwise
-    /// the reply to send.
+    /// Checks that a new transaction can start under a transactional id: the producer must not be fenced, and its
+    /// previous transaction must have ended. Returns `None` if it can start now, and otherwise the reply to send.
     fn clear_name(
         &mut self,
         name: &NamedProducer,

@@ -30,9 +30,11 @@ pub(super) type CallBatch = crate::coordinator::CallBatch<LogRecord>;
 const NAME_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The interval at which expired transactional ids and outcomes are removed.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a transaction's completion record is held back so that it can share a write with other records.
+/// How long a `CompleteCommit` or `CompleteAbort` record is held back, so that it can share a log write with other
+/// records.
 const COMPLETION_DELAY: Duration = Duration::from_secs(1);
-/// The key of the tombstones that are written only to prove that this coordinator is still the leader.
+/// The key of a dummy tombstone record. The coordinator writes it to check that it still leads its partition, because
+/// the write fails if it does not.
 const CONFIRMATION_KEY: &str = "__confirmation";
 
 /// The state of one partition of `__transaction_state`.
@@ -44,8 +46,8 @@ pub(super) struct Transactions {
     seed: u64,
     producers: Producers,
     pub(super) outcomes: Outcomes,
-    /// Completion records that have not been written yet. No reply waits for them; if they are lost, the transaction
-    /// markers are sent again.
+    /// The `CompleteCommit` and `CompleteAbort` records that have not been written yet. Losing them is harmless: the
+    /// next coordinator sends the transaction markers again.
     completions: Vec<LogRecord>,
     completions_due: Option<Instant>,
     cleanup_at: Option<Instant>,
@@ -158,8 +160,9 @@ impl Transactions {
         self.expire(batch);
     }
 
-    /// Aborts each open transaction whose credential was revoked, or whose write in progress is on a node that has been
-    /// fenced or restarted since the write began.
+    /// Aborts the open transactions that a metadata change has invalidated. A transaction is aborted if its client's
+    /// credential was revoked. It is also aborted if the node that is appending its records has been fenced or has
+    /// restarted.
     pub(super) fn refresh(&mut self, image: &MetadataImage, batch: &mut CallBatch) {
         let is_gone = |write: &Write| {
             let node = image.nodes.get(&write.node).filter(|node| Some(node.since) > write.online_since);

@@ -109,8 +109,9 @@ pub enum Command {
     },
     /// Records a restore from a backup, or a removal of tombstones, in a topic's metadata.
     AlterHistory { id: TopicId, change: HistoryChange },
-    /// Raises the leader epoch of every leaderless partition to its topic's age in seconds. A single-node cluster does
-    /// this at every start, so that a node started from an older copy of its data directory never reuses an epoch.
+    /// Raises the leader epoch of every leaderless partition, using the topic's age in seconds as the new epoch. A
+    /// single-node cluster does this at every start. Because the epoch comes from the clock, it is new even if the data
+    /// directory was restored from an older copy.
     AgeLeaderEpochs {
         /// When the node started.
         now: Timestamp,
@@ -129,8 +130,8 @@ pub enum Command {
         name: String,
         /// The name's current id, or a newly claimed id if the name has none or has used up its epochs.
         producer_id: i64,
-        /// The producer's new epoch: one above the name's last epoch or, for a new name, above the epochs of all
-        /// removed names. At least [`FIRST_ASSIGNED_EPOCH`].
+        /// The producer's new epoch. For an existing name, it is the last epoch plus 1. A new name starts above the
+        /// epochs of all removed names, and at [`FIRST_ASSIGNED_EPOCH`] or higher.
         ///
         /// [`FIRST_ASSIGNED_EPOCH`]: tidegate_types::producer_id::FIRST_ASSIGNED_EPOCH
         epoch: i64,

@@ -30,7 +30,10 @@ pub enum CommandRejection {
         actual: u32,
     },
     /// The next producer id differs from what the proposer has seen.
-    #[error("producer ids were claimed concurrently; the next free id is {next}")]
+    #[error(
+        "cannot reserve the producer ids, because a concurrent request reserved them first; the next free id is \
+         {next}"
+    )]
     ProducerIdsClaimed {
         /// The next id.
         next: i64,
@@ -96,7 +99,10 @@ pub enum CommandRejection {
     #[error("another queue already uses this dead-letter topic; choose a different topic")]
     DeadLetterTopicInUse,
     /// The new partitions would put the queues that read the topic over their limit.
-    #[error("the queues that read this topic would have too many partitions; delete some of them, and retry")]
+    #[error(
+        "cannot add partitions: the queues that read this topic would have too many partitions; delete some of those \
+         queues, and retry"
+    )]
     TooManyQueuePartitions,
     /// The dead-letter topic of a queue would be compacted.
     #[error("a queue's dead-letter topic cannot be compacted, because compaction would delete dead letters")]

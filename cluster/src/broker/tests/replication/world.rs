@@ -99,9 +99,9 @@ impl Transport for Network {
                 .ok_or(lost(CallFailure::NotConnected))?;
             let response = if to.is_for_client {
                 way.send_modify(|way| way.forwarded += 1);
-                broker.answer_for_client(&request).await.encode().into()
+                broker.handle_forwarded_request(&request).await.encode().into()
             } else {
-                broker.answer_peer(&request).await
+                broker.handle_peer_request(&request).await
             };
             way.send_modify(|way| way.batches += u64::from(response.0.len() > 1));
             if response.0.iter().any(|part| matches!(part, BodyPart::Files(_))) {

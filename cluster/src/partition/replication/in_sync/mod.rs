@@ -73,8 +73,8 @@ struct FollowerState {
     /// may come from an earlier replica on the same node, whose log has since been deleted.
     added_by: Option<u64>,
     reported: Option<LastReport>,
-    /// Whether the follower has made no progress since its removal was proposed. Without this flag, it could appear
-    /// caught up just because the high watermark cannot advance.
+    /// Whether the follower has made no progress since the leader proposed removing it from the ISR. This keeps it from
+    /// rejoining just because it is level with a high watermark that has stopped too.
     is_stuck: bool,
     /// Whether the follower's disk is full.
     is_full: bool,
@@ -197,8 +197,8 @@ impl InSync {
         (in_sync < self.in_sync_min).then_some((in_sync, self.in_sync_min))
     }
 
-    /// Whether the high watermark cannot advance, because too few replicas are in sync or the leader has yet to confirm
-    /// its in-sync replicas to the controller.
+    /// Whether the high watermark cannot advance. It stops while too few replicas are in sync. It also stops after an
+    /// election or an ISR shrink, until the leader has confirmed its ISR to the controller.
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_unconfirmed || self.shortage().is_some()
     }
@@ -210,12 +210,13 @@ impl InSync {
         (!self.is_blocked()).then(|| ends.fold(counted(own, durability), Offset::min))
     }
 
-    /// Decides which followers leave or join the in-sync replicas. A follower leaves if it has not reached the start
-    /// and end offsets that the leader's log had `replica.lag.time.max.ms` ago. A follower with a full disk leaves
-    /// immediately if `min.insync.replicas` is met without it. A follower joins if its node is online, it has all
-    /// acknowledged records, its disk is not full, and it has made progress since any removal for lagging.
+    /// Decides which followers leave or join the in-sync replicas, and returns when the next check is due.
     ///
-    /// Also returns when the next review is due.
+    /// A follower leaves if its log start or end offset lags the leader's by more than `replica.lag.time.max.ms`. A
+    /// follower with a full disk leaves immediately if `min.insync.replicas` is met without it.
+    ///
+    /// A follower joins if it is online, has all acknowledged records, and has disk space. If it was removed for
+    /// lagging, it must also have made progress since.
     pub(crate) fn review(
         &mut self,
         review: InSyncContext<'_>,
@@ -288,8 +289,8 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    /// Queues a change of the in-sync replicas for the controller. `epoch_start` is the log end (epoch and offset) at
-    /// [`Proposal::confirmed`].
+    /// Queues a change of the in-sync replicas for the controller. `epoch_start` is where the leader's log ended when
+    /// it was elected; see [`Proposal::confirmed`].
     pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, epoch_start: Option<LogEnd>) {
         let Proposal { partition_epoch, leaving, joining, .. } = proposal;
         let joining = joining.into_iter().map(|online| (online.node, online.online_since)).collect();

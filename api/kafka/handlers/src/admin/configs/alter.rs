@@ -132,7 +132,8 @@ async fn apply(gateway: Gateway, target: &Target, config: Change) -> Result<(), 
     }
 }
 
-/// Computes the changes that `configs` make to a resource's `entries`. Resetting an unset config changes nothing.
+/// Computes which configs to set or reset, from the requested changes (`configs`) and the resource's current configs
+/// (`entries`). Resetting a config that is not set changes nothing.
 fn change_of(target: &Target, entries: &[Entry], configs: &[AlterableConfig], mode: Mode) -> Result<Change, Status> {
     let mut seen = HashSet::new();
     if !configs.iter().all(|config| seen.insert(&config.name)) {

@@ -58,7 +58,8 @@ impl Entry {
         entry
     }
 
-    /// Adds `values[name]`, if present, as a value of this config from `source`. Values added earlier take precedence.
+    /// Looks up `name` in `values` and, if it is set, records the value as an override of this config at the level
+    /// `source`. Overrides that were added earlier take precedence.
     fn or_from(mut self, source: Source, values: Option<&BTreeMap<String, String>>, name: &'static str) -> Self {
         let value = values.and_then(|values| values.get(name)).cloned();
         self.overrides.extend(value.map(|value| Setting { name, value, source }));

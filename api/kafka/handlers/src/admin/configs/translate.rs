@@ -65,7 +65,7 @@ pub(in crate::admin) fn topic_value(name: &str, value: &str) -> Result<Option<St
     Err(refuse(format!("{name} is not supported; only its default '{default}' is accepted")))
 }
 
-/// As [`topic_value`], for a config of the cluster.
+/// Validates a cluster config from a Kafka client, and returns the value to store; `None` if the config is ignored.
 pub(super) fn cluster_value(name: &str, value: &str) -> Result<Option<String>, Status> {
     match cluster_config::definition(name) {
         Some(definition) => spell(definition.topic_config.unwrap_or(name), definition.kind(), value).map(Some),
@@ -74,7 +74,7 @@ pub(super) fn cluster_value(name: &str, value: &str) -> Result<Option<String>, S
     }
 }
 
-/// As [`topic_value`], for a config of a group.
+/// Validates a group config from a Kafka client, and returns the value to store.
 pub(super) fn group_value(name: &str, value: &str) -> Result<Option<String>, Status> {
     spell(name, group_config::definition(name).map_err(refuse)?.kind(), value).map(Some)
 }
