@@ -77,6 +77,8 @@ pub struct Limits {
     pub response_files: usize,
     /// Maximum number of outgoing connections to the HTTP endpoints to which queues push records.
     pub push_connections: usize,
+    /// The bytes that the node's followers may have received from their leaders and not yet written.
+    pub replication_bytes: usize,
 }
 
 impl Default for Limits {
@@ -101,6 +103,7 @@ impl Default for Limits {
             partitions: 1_000_000,
             response_files: 8_192,
             push_connections: 8_192,
+            replication_bytes: 96 << 20,
         }
     }
 }

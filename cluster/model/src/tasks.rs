@@ -6,23 +6,51 @@
 use std::any::Any;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::LazyLock;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::runtime::{Builder, Runtime};
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle, Id, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 
 /// The number of threads of [`run_read`].
 pub const READ_THREADS_MAX: usize = 128;
 
 /// The runtime for reads of stored records. Only its blocking thread pool is used.
-static READ_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
+static READ_THREADS: PerNode<Runtime> = PerNode::new(|| {
     let mut builder = Builder::new_current_thread();
     builder.thread_name("tidegate-read").max_blocking_threads(READ_THREADS_MAX);
     builder.build().expect("a runtime without I/O opens nothing")
 });
+
+/// A lazily created global value, of which each node in the process has its own instance. A server process has one
+/// node, but the simulator runs many, and they must not share threads or limits. A node is identified by its runtime.
+#[derive(Debug)]
+pub struct PerNode<T> {
+    create: fn() -> T,
+    instances: Mutex<Vec<(Option<Id>, Arc<T>)>>,
+}
+
+impl<T> PerNode<T> {
+    pub const fn new(create: fn() -> T) -> Self {
+        Self { create, instances: Mutex::new(Vec::new()) }
+    }
+
+    /// Returns the instance for the calling thread's runtime. Instances live until the process exits.
+    pub fn get(&self) -> Arc<T> {
+        let runtime = Handle::try_current().ok().map(|handle| handle.id());
+        let mut instances = self.instances.lock();
+        if let Some((_, instance)) = instances.iter().rfind(|(owner, _)| *owner == runtime) {
+            return Arc::clone(instance);
+        }
+
+        let instance = Arc::new((self.create)());
+        instances.push((runtime, Arc::clone(&instance)));
+        instance
+    }
+}
 
 type AnyResult = Box<dyn Any + Send>;
 
@@ -78,7 +106,7 @@ fn run_blocking_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle
 }
 
 fn run_read_boxed(read: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
-    READ_THREADS.spawn_blocking(read)
+    READ_THREADS.get().spawn_blocking(read)
 }
 
 #[cfg(test)]

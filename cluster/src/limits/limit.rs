@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_model::error::Error;
+use tidegate_model::tasks::PerNode;
 use tidegate_model::user_limit::user_limit;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::kind::LimitKind;
 
-/// The listener and peer limits that are reported in metrics. The list is process-wide, like the metrics recorder.
-static WITH_METRICS: Mutex<Vec<Weak<Inner>>> = Mutex::new(Vec::new());
+/// The listener and peer limits that are reported in metrics.
+static WITH_METRICS: PerNode<Mutex<Vec<Weak<Inner>>>> = PerNode::new(Mutex::default);
 
 /// A semaphore that limits the bytes or items in use. It can be a sub-limit, which is nested in another limit and
 /// belongs to one owner, such as a user. Clones share the same counter.
@@ -103,14 +104,15 @@ impl Limit {
     /// included without this call.
     #[must_use]
     pub fn with_metrics(self) -> Self {
-        let mut all = WITH_METRICS.lock();
+        let list = WITH_METRICS.get();
+        let mut all = list.lock();
         all.retain(|limit| limit.strong_count() > 0);
         all.push(Arc::downgrade(&self.0));
         self
     }
 
     pub(crate) fn all_with_metrics() -> Vec<Self> {
-        WITH_METRICS.lock().iter().filter_map(Weak::upgrade).map(Self).collect()
+        WITH_METRICS.get().lock().iter().filter_map(Weak::upgrade).map(Self).collect()
     }
 
     /// Creates a nested limit for one owner, such as a user. Its permits also count against this limit.

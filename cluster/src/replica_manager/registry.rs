@@ -179,7 +179,7 @@ impl PartitionRegistry {
             metadata: metadata.clone(),
             counts,
             appends,
-            links: Links::new(transport, node, metadata.clone()),
+            links: Links::new(transport, node, metadata.clone(), config.limits.replication_bytes),
             proposals: Arc::default(),
             urgent_trims: limits.of(LimitKind::Trims).sub_limit(),
             limits,

@@ -1,11 +1,10 @@
 //! Divides the threads for disk reads among their users, so that nobody waits behind another user's backlog.
 
 use std::io;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use tidegate_model::error::Error;
-use tidegate_model::tasks::{READ_THREADS_MAX, Running, run, run_read};
+use tidegate_model::tasks::{PerNode, READ_THREADS_MAX, Running, run, run_read};
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
@@ -13,8 +12,8 @@ use crate::limits::{Limit, LimitKind, Permits};
 
 const THREAD_WAIT: Duration = Duration::from_secs(60);
 
-/// Limits the number of concurrent disk reads. It is process-wide, like the read threads.
-static THREADS: LazyLock<Limit> = LazyLock::new(|| Limit::new(LimitKind::DiskReads, READ_THREADS_MAX).with_metrics());
+/// Limits the number of concurrent disk reads.
+static THREADS: PerNode<Limit> = PerNode::new(|| Limit::new(LimitKind::DiskReads, READ_THREADS_MAX).with_metrics());
 
 /// On whose behalf a disk read runs. Owners take turns, so that one owner's backlog does not delay the others.
 #[derive(Debug, Clone, Copy)]
@@ -32,9 +31,9 @@ impl ReadOwner {
     /// address, so they cannot collide with the built-in queues 0 and 1.
     fn sub_limit(self) -> Limit {
         match self {
-            Self::Node => THREADS.class_limit(0),
-            Self::Search(partition) => THREADS.class_limit(1).class_limit(partition),
-            Self::Caller(key) => THREADS.class_limit(key),
+            Self::Node => THREADS.get().class_limit(0),
+            Self::Search(partition) => THREADS.get().class_limit(1).class_limit(partition),
+            Self::Caller(key) => THREADS.get().class_limit(key),
         }
     }
 

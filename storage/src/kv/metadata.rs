@@ -1,11 +1,9 @@
 //! Stores the cluster metadata that results from applying the Raft log. Each object has its own key, so a change writes
 //! only the affected objects.
 
-use rocksdb::WriteBatch;
-
 use super::keys::{self, KeyKind, MetadataKey};
 use super::snapshot::StoredSnapshot;
-use super::{KvStore, Sync, snapshot};
+use super::{KvStore, SyncMode, WriteBatch, snapshot};
 use crate::Error;
 
 /// The metadata changes that result from applying one or more Raft log entries. They are written atomically.
@@ -41,7 +39,7 @@ impl KvStore {
     pub fn write_metadata(&self, changes: MetadataBatch) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         changes.add_to(&mut batch);
-        self.write(batch, Sync::Later)
+        self.write(batch, SyncMode::Later)
     }
 
     /// Installs a Raft snapshot in one write: stores the snapshot `from`, and replaces all metadata with `state`. The
@@ -57,7 +55,7 @@ impl KvStore {
         state.add_to(&mut batch);
         snapshot::put(&mut batch, from);
         let _one_at_a_time = self.snapshot_lock.lock();
-        self.write(batch, Sync::Wait)
+        self.write(batch, SyncMode::Wait)
     }
 
     /// The position up to which the Raft log has been applied to the metadata; `None` if no entry was ever applied.

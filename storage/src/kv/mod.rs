@@ -6,40 +6,36 @@
 //!
 //! | file | subject | synced |
 //! |---|---|---|
+//! | `engine.rs`, `rocks.rs` | the key-value interface, and RocksDB behind it | |
 //! | `keys.rs` | the keys | |
 //! | `raft_log.rs` | entries, vote, committed, last purged | all but committed |
 //! | `metadata.rs` | the applied metadata | no: the log has the changes |
 //! | `snapshot.rs` | all metadata in one piece | when it is installed |
 
+mod engine;
 mod keys;
 mod metadata;
 mod raft_log;
+mod rocks;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, RwLock};
-use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, LogLevel, Options, ReadOptions, WriteBatch,
-    WriteOptions,
-};
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
 use crate::Error;
 use keys::KeyKind;
+use rocks::RocksDb;
 
+pub use engine::{KvChange, KvEngine, SyncMode, Visitor, WriteBatch};
 pub use keys::MetadataKey;
 pub use metadata::MetadataBatch;
 pub use raft_log::LogRecord;
 pub use snapshot::StoredSnapshot;
 
 const FORMAT_VERSION: u8 = 1;
-/// The size of a RocksDB memtable, which buffers writes until they are flushed to a table file. RocksDB uses at most
-/// two.
-const WRITE_BUFFER_BYTES: usize = 2 << 20;
-/// The size of RocksDB's block cache. It is small because the `cluster` crate already keeps the metadata in memory.
-const BLOCK_CACHE_BYTES: usize = 1 << 20;
 
 /// The RocksDB store for the Raft log and the cluster metadata. Its methods block, and synced writes wait for the disk.
 #[derive(Debug)]
@@ -48,7 +44,7 @@ pub struct KvStore {
     store_id: Uuid,
     node_id: NodeId,
     /// The open database. `None` after [`KvStore::close`], which is the only method that takes the write lock.
-    db: RwLock<Option<DB>>,
+    db: RwLock<Option<Box<dyn KvEngine>>>,
     /// Held while the stored snapshot is compared and replaced.
     snapshot_lock: Mutex<()>,
 }
@@ -60,11 +56,18 @@ impl KvStore {
     /// [`Error::Directory`] if the store belongs to another node, has another version or is in use; [`Error::Corrupt`]
     /// or [`Error::Kv`] if it cannot be read.
     pub fn open(path: &Path, node_id: NodeId, new_store_id: Uuid) -> Result<Self, Error> {
-        let db = DB::open(&options(), path).map_err(|error| open_error(path, &error))?;
-        let store_id = match get(&db, path, &KeyKind::Identity.only())? {
+        Self::with_engine(Box::new(RocksDb::open(path)?), path, node_id, new_store_id)
+    }
+
+    /// Like [`KvStore::open`], with an engine other than RocksDB. `path` is used only in error messages.
+    ///
+    /// # Errors
+    /// As [`KvStore::open`].
+    pub fn with_engine(db: Box<dyn KvEngine>, path: &Path, node_id: NodeId, new_store_id: Uuid) -> Result<Self, Error> {
+        let store_id = match db.get(&KeyKind::Identity.only())? {
             Some(identity) => check_identity(path, &identity, node_id)?,
             None => {
-                create_identity(&db, path, node_id, new_store_id)?;
+                create_identity(&*db, path, node_id, new_store_id)?;
                 new_store_id
             }
         };
@@ -84,7 +87,7 @@ impl KvStore {
     /// # Errors
     /// [`Error::Kv`].
     pub fn set_store_id(&mut self, store_id: Uuid) -> Result<(), Error> {
-        self.with_db(|db| write_identity(db, &self.path, self.node_id, store_id))?;
+        self.with_db(|db| write_identity(db, self.node_id, store_id))?;
         self.store_id = store_id;
         Ok(())
     }
@@ -101,20 +104,20 @@ impl KvStore {
         drop(db);
     }
 
-    fn with_db<T>(&self, work: impl FnOnce(&DB) -> Result<T, Error>) -> Result<T, Error> {
+    fn with_db<T>(&self, work: impl FnOnce(&dyn KvEngine) -> Result<T, Error>) -> Result<T, Error> {
         let guard = self.db.read();
-        match guard.as_ref() {
+        match guard.as_deref() {
             Some(db) => work(db),
             None => Err(Error::Kv("the store is closed".to_owned())),
         }
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.with_db(|db| get(db, &self.path, key))
+        self.with_db(|db| db.get(key))
     }
 
-    fn write(&self, batch: WriteBatch, sync: Sync) -> Result<(), Error> {
-        self.with_db(|db| write(db, &self.path, batch, sync))
+    fn write(&self, batch: WriteBatch, sync: SyncMode) -> Result<(), Error> {
+        self.with_db(|db| db.write(batch, sync))
     }
 
     /// Passes the entries in `[from, to)` to `take`, in order, until it returns false.
@@ -124,56 +127,12 @@ impl KvStore {
         to: &[u8],
         mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
     ) -> Result<(), Error> {
-        self.with_db(|db| {
-            let mut options = ReadOptions::default();
-            options.set_iterate_range(from.to_vec()..to.to_vec());
-            let mut iterator = db.raw_iterator_opt(options);
-            iterator.seek_to_first();
-            while let (Some(key), Some(value)) = (iterator.key(), iterator.value()) {
-                if !take(key, value)? {
-                    return Ok(());
-                }
-                iterator.next();
-            }
-            iterator.status().map_err(|error| kv_error(&self.path, &error))
-        })
+        self.with_db(|db| db.scan(from..to, &mut take))
     }
 
     fn corrupt(&self, reason: String) -> Error {
         corrupt(&self.path, reason)
     }
-}
-
-/// Whether a write waits for the disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sync {
-    /// The write waits until it is synced to disk, so it and all earlier writes survive a crash.
-    Wait,
-    /// The write does not wait for a disk sync. If the machine crashes, it may be lost together with all later ones.
-    Later,
-}
-
-fn options() -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.set_compression_type(DBCompressionType::None);
-    options.set_paranoid_checks(true);
-    options.set_track_and_verify_wals_in_manifest(true);
-    // RocksDB's defaults need hundreds of MiB, which is too much for an idle node.
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-    options.set_max_write_buffer_number(2);
-    options.set_max_open_files(64);
-    options.set_max_background_jobs(2);
-    let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(BLOCK_CACHE_BYTES));
-    options.set_block_based_table_factory(&table);
-    // All errors are returned, so RocksDB's own log is not needed.
-    options.set_log_level(LogLevel::Error);
-    options.set_keep_log_file_num(1);
-    options.set_stats_dump_period_sec(0);
-    options.set_stats_persist_period_sec(0);
-    options.set_max_manifest_file_size(1 << 20);
-    options
 }
 
 fn check_identity(path: &Path, identity: &[u8], node_id: NodeId) -> Result<Uuid, Error> {
@@ -200,65 +159,22 @@ fn check_identity(path: &Path, identity: &[u8], node_id: NodeId) -> Result<Uuid,
     Ok(Uuid::from_bytes(*store_id))
 }
 
-fn create_identity(db: &DB, path: &Path, node_id: NodeId, store_id: Uuid) -> Result<(), Error> {
+fn create_identity(db: &dyn KvEngine, path: &Path, node_id: NodeId, store_id: Uuid) -> Result<(), Error> {
     // Only an empty store is new. If it has a vote but no id, data is lost.
-    let mut iterator = db.raw_iterator();
-    iterator.seek_to_first();
-    if iterator.valid() {
-        return Err(corrupt(path, "the store's identity is missing".to_owned()));
-    }
-    iterator.status().map_err(|error| kv_error(path, &error))?;
-    drop(iterator);
-    write_identity(db, path, node_id, store_id)
+    let all_keys: std::ops::Range<&[u8]> = &[0]..&[u8::MAX];
+    db.scan(all_keys, &mut |_, _| Err(corrupt(path, "the store's identity is missing".to_owned())))?;
+    write_identity(db, node_id, store_id)
 }
 
-fn write_identity(db: &DB, path: &Path, node_id: NodeId, store_id: Uuid) -> Result<(), Error> {
+fn write_identity(db: &dyn KvEngine, node_id: NodeId, store_id: Uuid) -> Result<(), Error> {
     let mut batch = WriteBatch::default();
     let identity = [&[FORMAT_VERSION][..], store_id.as_bytes(), &node_id.get().to_be_bytes()].concat();
     batch.put(KeyKind::Identity.only(), identity);
-    write(db, path, batch, Sync::Wait)?;
-    sync_parent(path)
-}
-
-/// Syncs the directory that contains the store. RocksDB does not do this.
-fn sync_parent(path: &Path) -> Result<(), Error> {
-    let parent = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    };
-    let flags = rustix::fs::OFlags::RDONLY | rustix::fs::OFlags::DIRECTORY | rustix::fs::OFlags::CLOEXEC;
-    let synced = rustix::fs::open(parent, flags, rustix::fs::Mode::empty()).and_then(rustix::fs::fsync);
-    synced.map_err(|error| Error::Io { action: "sync directory", path: parent.to_owned(), source: error.into() })
-}
-
-fn get(db: &DB, path: &Path, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    db.get(key).map_err(|error| kv_error(path, &error))
-}
-
-fn write(db: &DB, path: &Path, batch: WriteBatch, sync: Sync) -> Result<(), Error> {
-    let mut options = WriteOptions::default();
-    options.set_sync(sync == Sync::Wait);
-    db.write_opt(batch, &options).map_err(|error| kv_error(path, &error))
+    db.write(batch, SyncMode::Wait)
 }
 
 fn corrupt(path: &Path, reason: String) -> Error {
     Error::Corrupt { path: path.to_owned(), position: 0, reason }
-}
-
-fn kv_error(path: &Path, error: &rocksdb::Error) -> Error {
-    match error.kind() {
-        ErrorKind::Corruption => corrupt(path, error.to_string()),
-        _ => Error::Kv(format!("{}: {error}", path.display())),
-    }
-}
-
-fn open_error(path: &Path, error: &rocksdb::Error) -> Error {
-    let message = error.to_string();
-    // RocksDB has no error kind for a store that is in use.
-    if error.kind() == ErrorKind::IOError && message.contains("LOCK") {
-        return Error::Directory { path: path.to_owned(), reason: format!("another process has it open ({message})") };
-    }
-    kv_error(path, error)
 }
 
 #[cfg(test)]
@@ -316,12 +232,11 @@ mod tests {
                 Some(identity) => batch.put(KeyKind::Identity.only(), identity),
                 None => batch.delete(KeyKind::Identity.only()),
             }
-            store.write(batch, Sync::Wait).unwrap();
+            store.write(batch, SyncMode::Wait).unwrap();
         };
         let valid = [&[FORMAT_VERSION][..], ID.as_bytes(), &1u64.to_be_bytes()].concat();
         let restore = || {
-            let db = DB::open(&options(), &path).unwrap();
-            db.put(KeyKind::Identity.only(), &valid).unwrap();
+            write_identity(&RocksDb::open(&path).unwrap(), NODE, ID).unwrap();
         };
         let newer = [&[FORMAT_VERSION + 1][..], &valid[1..]].concat();
         tamper(Some(&newer));

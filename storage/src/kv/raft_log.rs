@@ -6,10 +6,8 @@
 
 use std::ops::Range;
 
-use rocksdb::{IteratorMode, ReadOptions, WriteBatch};
-
 use super::keys::{self, KeyKind};
-use super::{KvStore, Sync, kv_error};
+use super::{KvStore, SyncMode, WriteBatch};
 use crate::Error;
 
 /// An entry of the Raft log.
@@ -30,7 +28,7 @@ impl KvStore {
         for entry in entries {
             batch.put(keys::log_entry(entry.index), &entry.value);
         }
-        self.write(batch, Sync::Wait)
+        self.write(batch, SyncMode::Wait)
     }
 
     /// Reads the Raft log entries with an index in `range`: at most `bytes_max` bytes, but at least one entry if there
@@ -57,15 +55,13 @@ impl KvStore {
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
     pub fn last_entry(&self) -> Result<Option<LogRecord>, Error> {
-        self.with_db(|db| {
-            let mut options = ReadOptions::default();
-            options.set_iterate_range(KeyKind::LogEntry.only()..keys::LOG_END);
-            match db.iterator_opt(IteratorMode::End, options).next() {
-                None => Ok(None),
-                Some(Err(error)) => Err(kv_error(&self.path, &error)),
-                Some(Ok((key, value))) => Ok(Some(LogRecord { index: self.index_of(&key)?, value: value.into_vec() })),
-            }
-        })
+        let mut last = None;
+        let mut keep = |key: &[u8], value: &[u8]| {
+            last = Some(LogRecord { index: self.index_of(key)?, value: value.to_vec() });
+            Ok(false)
+        };
+        self.with_db(|db| db.last(&KeyKind::LogEntry.only()[..]..&keys::LOG_END[..], &mut keep))?;
+        Ok(last)
     }
 
     /// Removes all Raft log entries from index `first` on, and syncs the change to disk. If removed entries came back
@@ -76,7 +72,7 @@ impl KvStore {
     pub fn truncate_entries(&self, first: u64) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         batch.delete_range(keys::log_entry(first).as_slice(), keys::LOG_END.as_slice());
-        self.write(batch, Sync::Wait)
+        self.write(batch, SyncMode::Wait)
     }
 
     /// Removes all Raft log entries up to and including `last`, and saves `last_purged` in the same write.
@@ -91,7 +87,7 @@ impl KvStore {
         };
         batch.delete_range(keys::log_entry(0).to_vec(), end);
         batch.put(KeyKind::LastPurged.only(), last_purged);
-        self.write(batch, Sync::Wait)
+        self.write(batch, SyncMode::Wait)
     }
 
     /// Reads the position of the last purged Raft log entry, which [`KvStore::purge_entries`] saved.
@@ -109,7 +105,7 @@ impl KvStore {
     pub fn save_vote(&self, vote: &[u8]) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         batch.put(KeyKind::Vote.only(), vote);
-        self.write(batch, Sync::Wait)
+        self.write(batch, SyncMode::Wait)
     }
 
     /// Reads the saved Raft vote.
@@ -128,7 +124,7 @@ impl KvStore {
     pub fn save_generations(&self, generations: &[u8]) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         batch.put(KeyKind::StoreGenerations.only(), generations);
-        self.write(batch, Sync::Wait)
+        self.write(batch, SyncMode::Wait)
     }
 
     /// Reads the store generations: counters that reveal a store that was restored from an older copy.
@@ -150,7 +146,7 @@ impl KvStore {
             Some(committed) => batch.put(KeyKind::Committed.only(), committed),
             None => batch.delete(KeyKind::Committed.only()),
         }
-        self.write(batch, Sync::Later)
+        self.write(batch, SyncMode::Later)
     }
 
     /// Reads the position of the last committed Raft entry, which [`KvStore::save_committed`] saved.

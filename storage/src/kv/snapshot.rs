@@ -1,9 +1,7 @@
 //! Stores the latest metadata snapshot. It is sent to nodes that need Raft log entries that have already been purged.
 
-use rocksdb::WriteBatch;
-
 use super::keys::KeyKind;
-use super::{KvStore, Sync};
+use super::{KvStore, SyncMode, WriteBatch};
 use crate::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +36,7 @@ impl KvStore {
         }
         let mut batch = WriteBatch::default();
         put(&mut batch, snapshot);
-        self.write(batch, Sync::Later)?;
+        self.write(batch, SyncMode::Later)?;
         Ok(true)
     }
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
@@ -13,6 +13,7 @@ use openraft::{
     StorageIOError, Vote,
 };
 use tidegate_machines::metadata::codec::{self, CodecError};
+use tidegate_model::tasks::PerNode;
 use tidegate_storage::kv::{KvStore, LogRecord};
 use tokio::runtime::{Builder, Runtime};
 
@@ -42,7 +43,7 @@ impl Failure {
 
 /// A separate runtime that is used only for its blocking threads. The main runtime's blocking threads can all be
 /// waiting for a slow disk, and a vote must not queue behind them.
-static STORE_THREADS: LazyLock<Runtime> = LazyLock::new(|| {
+static STORE_THREADS: PerNode<Runtime> = PerNode::new(|| {
     Builder::new_current_thread().thread_name("tidegate-raft").build().expect("a runtime without I/O opens nothing")
 });
 
@@ -57,7 +58,7 @@ where
     Failure: From<E>,
 {
     let kv = Arc::clone(kv);
-    match STORE_THREADS.spawn_blocking(move || work(&kv)).await {
+    match STORE_THREADS.get().spawn_blocking(move || work(&kv)).await {
         Ok(result) => result.map_err(Failure::from),
         Err(error) => Err(Failure::Blocking(error.to_string())),
     }

@@ -35,12 +35,8 @@ use crate::peer::replication::{
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
 /// The pause before a follower starts a new replication session after the previous one has failed.
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
-/// The node's limits on bytes that were fetched from leaders but not yet written. The first is for in-sync replicas,
-/// and the second for replicas that are catching up. Each limit is divided equally among the leader nodes. A leader's
-/// last batches may exceed its part.
-const RECEIVED_BYTES: ByTraffic<usize> = [64 << 20, 32 << 20];
-/// The minimum flow-control window per leader: the bytes that it may send before the follower has written them.
-const WINDOW_BYTES_MIN: usize = 2 << 20;
+/// A leader's flow-control window is at least the node's limit on unwritten bytes divided by this number.
+const WINDOWS_MAX: usize = 48;
 
 /// The error for a follower's request whose replication session ended before the leader responded.
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +80,10 @@ struct Shared {
     /// This node, with the id of its data directory.
     node: NodeIdentity,
     metadata: watch::Receiver<VersionedImage>,
+    /// The node's limits on bytes that are received but not yet written, for in-sync replicas and for replicas that are
+    /// catching up. Each is divided equally into one flow-control window per leader, which the last batches received
+    /// may exceed.
+    unwritten_bytes_max: ByTraffic<usize>,
 }
 
 /// Counts the bytes that were fetched from one leader but not yet written, for flow control. The count carries over to
@@ -100,8 +100,9 @@ struct Session<'s> {
 impl Session<'_> {
     /// How many more bytes the leader may send, when the memory for unwritten batches is divided among `leaders` nodes.
     fn credit(&self, leaders: usize) -> ByTraffic<Credit> {
+        let window_min = self.unwritten.iter().map(Limit::size).sum::<usize>() / WINDOWS_MAX;
         std::array::from_fn(|traffic| {
-            let window = WINDOW_BYTES_MIN.max(RECEIVED_BYTES[traffic] / leaders.max(1));
+            let window = window_min.max(self.unwritten[traffic].size() / leaders.max(1));
             let free = window.saturating_sub(self.unwritten[traffic].used());
             Credit { received: self.received_bytes[traffic], window: free as u64 }
         })
@@ -176,8 +177,10 @@ impl Links {
         transport: Arc<dyn Transport>,
         node: NodeIdentity,
         metadata: watch::Receiver<VersionedImage>,
+        replication_bytes: usize,
     ) -> Arc<Self> {
-        let shared = Shared { transport, node, metadata };
+        let unwritten_bytes_max = [replication_bytes / 3 * 2, replication_bytes / 3];
+        let shared = Shared { transport, node, metadata, unwritten_bytes_max };
         Arc::new(Self { shared, links: Mutex::default(), throttles: Mutex::default() })
     }
 
@@ -249,7 +252,7 @@ impl Shared {
     /// Keeps a replication session with `leader` running while this node is online, starting a new one after a failure.
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
-        let unwritten = RECEIVED_BYTES.map(|size| Limit::new(LimitKind::Replication, size).with_metrics());
+        let unwritten = self.unwritten_bytes_max.map(|size| Limit::new(LimitKind::Replication, size).with_metrics());
         let mut last_period = None;
         for number in 0.. {
             let online = self
@@ -325,6 +328,6 @@ impl Links {
     /// Creates the replication state for a cluster that has no other nodes.
     pub(crate) fn none() -> Arc<Self> {
         let node = NodeIdentity { node_id: NodeId::new(1), store_id: uuid::Uuid::nil() };
-        Self::new(Arc::new(crate::peer::NoPeers), node, watch::channel(VersionedImage::default()).1)
+        Self::new(Arc::new(crate::peer::NoPeers), node, watch::channel(VersionedImage::default()).1, 0)
     }
 }

@@ -1,0 +1,312 @@
+//! A machine's disk: the storage crate's faulty file system with latency added, and a key-value engine in memory.
+//!
+//! Operations block the calling thread in simulated time, so a node can be killed between any two of them, and a lock
+//! that is held across a stalled operation blocks the other threads as it would in production.
+
+use std::collections::BTreeMap;
+use std::io::Result;
+use std::ops::{Bound, Range};
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tidegate_storage::Error;
+use tidegate_storage::io::{Crash, DirEntry, DiskSpace, Faulty, File, FileSystem, Io, Lock};
+use tidegate_storage::kv::{KvChange, KvEngine, SyncMode, Visitor, WriteBatch};
+use tokio::sync::Notify;
+
+use crate::{os, random};
+
+pub const DATA_DIRECTORY: &str = "/data";
+
+#[derive(Debug, Clone)]
+pub struct Disk {
+    /// The files, without any latency.
+    pub files: Faulty,
+    pub timing: Arc<Mutex<Timing>>,
+    /// Notified before a file is created, renamed, shortened or removed.
+    pub restructured: Arc<Notify>,
+    metadata: Arc<Mutex<Metadata>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Timing {
+    pub sync: Duration,
+    /// The time to create, rename, shorten or remove a file.
+    pub restructure: Duration,
+    /// All operations take this many times as long.
+    pub slowdown: u32,
+    /// No operation on files completes before this time.
+    pub stalled_until: Duration,
+    /// Whether a stall also affects the metadata store.
+    pub stalls_metadata: bool,
+}
+
+type Map = BTreeMap<Vec<u8>, Vec<u8>>;
+
+#[derive(Debug, Clone, Default)]
+struct Metadata {
+    current: Map,
+    synced: Map,
+    unsynced: Vec<WriteBatch>,
+    fails_next_write: bool,
+}
+
+impl Metadata {
+    fn sync(&mut self) {
+        self.unsynced.drain(..).for_each(|batch| apply(&mut self.synced, batch));
+    }
+}
+
+fn apply(map: &mut Map, WriteBatch(changes): WriteBatch) {
+    for change in changes {
+        match change {
+            KvChange::Put { key, value } => _ = map.insert(key, value),
+            KvChange::Delete(key) => _ = map.remove(&key),
+            KvChange::DeleteRange(keys) => map.retain(|key, _| !keys.contains(key)),
+        }
+    }
+}
+
+impl Disk {
+    pub fn empty() -> Self {
+        let timing = Timing {
+            sync: Duration::from_micros(random::pick(&[200, 2_000, 10_000])),
+            restructure: Duration::from_micros(random::pick(&[100, 500, 4_000])),
+            slowdown: 1,
+            stalled_until: Duration::ZERO,
+            stalls_metadata: false,
+        };
+        Self {
+            files: Faulty::new(),
+            timing: Arc::new(timing.into()),
+            restructured: Arc::default(),
+            metadata: Arc::default(),
+        }
+    }
+
+    /// Returns a copy with what the next process would find after the crash.
+    pub fn after(&self, crash: Crash) -> Self {
+        let mut metadata = self.metadata.lock().clone();
+        if crash != Crash::Kill {
+            metadata.unsynced.truncate(random::number(..=metadata.unsynced.len() as u64) as usize);
+            metadata.sync();
+            metadata.current = metadata.synced.clone();
+        }
+        Self { files: self.files.after_crash(crash), metadata: Arc::new(metadata.into()), ..self.clone() }
+    }
+
+    pub fn fail_next_metadata_write(&self, fails: bool) {
+        self.metadata.lock().fails_next_write = fails;
+    }
+
+    /// The paths of a directory's files, sorted by name.
+    pub fn paths(&self, directory: &str) -> Vec<std::path::PathBuf> {
+        let directory = Path::new(DATA_DIRECTORY).join(directory);
+        let entries = self.files.list(&directory).unwrap_or_default();
+        let mut paths = Vec::from_iter(entries.iter().map(|entry| directory.join(&entry.name)));
+        paths.sort();
+        paths
+    }
+
+    fn wait(&self, is_metadata: bool, mean: impl Fn(&Timing) -> Duration) {
+        let timing = *self.timing.lock();
+        let mut time = mean(&timing) * timing.slowdown * random::number(1..200) as u32 / 100;
+        if !is_metadata || timing.stalls_metadata {
+            time += timing.stalled_until.saturating_sub(os::now());
+        }
+        if !time.is_zero() {
+            sleep(time);
+        }
+        self.files.set_time(tidegate_types::Clock::wall(&tidegate_types::time::SystemClock::new()).millis());
+    }
+
+    fn wait_for_sync(&self) {
+        self.wait(false, |timing| timing.sync);
+    }
+
+    /// Most reads and writes only touch the page cache, and return without letting another thread run.
+    fn wait_for_cache(&self) {
+        self.wait(false, |timing| if random::one_in(8) { timing.sync / 8 } else { Duration::ZERO });
+    }
+
+    fn wait_to_restructure(&self) {
+        self.restructured.notify_waiters();
+        self.wait(false, |timing| timing.restructure);
+    }
+
+    fn wrap(&self, file: Arc<dyn File>) -> Arc<dyn File> {
+        Arc::new(SlowFile { disk: self.clone(), file })
+    }
+}
+
+impl KvEngine for Disk {
+    fn get(&self, key: &[u8]) -> std::result::Result<Option<Vec<u8>>, Error> {
+        Ok(self.metadata.lock().current.get(key).cloned())
+    }
+
+    fn write(&self, batch: WriteBatch, sync: SyncMode) -> std::result::Result<(), Error> {
+        let wait = || self.wait(true, |timing| if sync == SyncMode::Wait { timing.sync } else { Duration::ZERO });
+
+        // A write can be on the disk long before the process learns of it, or only just before.
+        let waits_first = random::one_in(2);
+        if waits_first {
+            wait();
+        }
+
+        let mut metadata = self.metadata.lock();
+        if std::mem::take(&mut metadata.fails_next_write) {
+            return Err(Error::Kv("injected failure".to_owned()));
+        }
+        apply(&mut metadata.current, batch.clone());
+        metadata.unsynced.push(batch);
+        if sync == SyncMode::Wait {
+            metadata.sync();
+        }
+        drop(metadata);
+
+        if !waits_first {
+            wait();
+        }
+        Ok(())
+    }
+
+    fn scan(&self, keys: Range<&[u8]>, visit: &mut Visitor<'_>) -> std::result::Result<(), Error> {
+        for (key, value) in self.metadata.lock().current.range::<[u8], _>(bounds(keys)) {
+            if !visit(key, value)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn last(&self, keys: Range<&[u8]>, visit: &mut Visitor<'_>) -> std::result::Result<(), Error> {
+        if let Some((key, value)) = self.metadata.lock().current.range::<[u8], _>(bounds(keys)).next_back() {
+            visit(key, value)?;
+        }
+        Ok(())
+    }
+}
+
+fn bounds(keys: Range<&[u8]>) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Included(keys.start), Bound::Excluded(keys.end))
+}
+
+impl FileSystem for Disk {
+    fn sync(&self) -> Result<()> {
+        self.wait_for_sync();
+        self.files.sync()
+    }
+}
+
+#[derive(Debug)]
+struct SlowFile {
+    disk: Disk,
+    file: Arc<dyn File>,
+}
+
+impl Io for Disk {
+    fn create_dir_all(&self, path: &Path) -> Result<()> {
+        self.wait_to_restructure();
+        self.files.create_dir_all(path)
+    }
+
+    fn list(&self, path: &Path) -> Result<Vec<DirEntry>> {
+        self.wait_for_cache();
+        self.files.list(path)
+    }
+
+    fn sync_dir(&self, path: &Path) -> Result<()> {
+        self.wait_for_sync();
+        self.files.sync_dir(path)
+    }
+
+    fn file_system(&self, _: &Path) -> Result<Box<dyn FileSystem>> {
+        Ok(Box::new(self.clone()))
+    }
+
+    fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
+        self.wait_to_restructure();
+        Ok(self.wrap(self.files.create(path)?))
+    }
+
+    fn length(&self, path: &Path) -> Result<u64> {
+        self.files.length(path)
+    }
+
+    fn modified(&self, path: &Path) -> Result<i64> {
+        self.files.modified(path)
+    }
+
+    fn open(&self, path: &Path) -> Result<Arc<dyn File>> {
+        self.wait_for_cache();
+        Ok(self.wrap(self.files.open(path)?))
+    }
+
+    fn mode(&self, path: &Path) -> Result<u32> {
+        self.files.mode(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
+        self.wait_to_restructure();
+        self.files.rename(from, to)
+    }
+
+    fn remove_file(&self, path: &Path) -> Result<()> {
+        self.wait_to_restructure();
+        self.files.remove_file(path)
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> Result<()> {
+        self.wait_to_restructure();
+        self.files.remove_dir_all(path)
+    }
+
+    fn room(&self, path: &Path) -> Result<DiskSpace> {
+        self.files.room(path)
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        self.files.boot_id()
+    }
+
+    fn lock(&self, path: &Path) -> Result<Box<dyn Lock>> {
+        self.files.lock(path)
+    }
+}
+
+impl File for SlowFile {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
+        self.disk.wait_for_cache();
+        self.file.read_at(buf, position)
+    }
+
+    fn try_read_at(&self, buf: &mut [u8], position: u64) -> Result<Option<usize>> {
+        if random::one_in(16) { Ok(None) } else { self.file.try_read_at(buf, position) }
+    }
+
+    fn write_all_at(&self, parts: &[&[u8]], position: u64) -> Result<()> {
+        self.disk.wait_for_cache();
+        self.file.write_all_at(parts, position)
+    }
+
+    fn sync_data(&self) -> Result<()> {
+        self.disk.wait_for_sync();
+        self.file.sync_data()
+    }
+
+    fn set_len(&self, bytes: u64) -> Result<()> {
+        self.disk.wait_to_restructure();
+        self.file.set_len(bytes)
+    }
+
+    fn len(&self) -> Result<u64> {
+        self.file.len()
+    }
+
+    fn set_modified(&self, millis: i64) -> Result<()> {
+        self.file.set_modified(millis)
+    }
+}

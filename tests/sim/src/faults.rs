@@ -1,0 +1,302 @@
+//! Injects the planned faults into processes, the network, disks and clocks.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidegate_storage::io::{Crash, Failure, FaultPlan, Io as _, Operation};
+use tidegate_types::NodeId;
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use crate::disk::Disk;
+use crate::network::{Effect, Rule};
+use crate::node::{MIN_FREE_BYTES, Machine};
+use crate::random::{self, pick};
+use crate::world::world;
+use crate::{checks, os, settings, trace};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultKind {
+    Kill,
+    Stop,
+    Pause,
+    PowerCut,
+    /// All machines lose power at once, and return at different times.
+    PowerCutEverywhere,
+    ClockJump,
+    Isolate,
+    /// The node can open connections, but cannot accept any.
+    DropInbound,
+    DropOutbound,
+    CutLink,
+    Split,
+    Refuse,
+    SlowNetwork,
+    SlowMetadata,
+    BrokenConnections,
+    Duplicates,
+    SlowDisk,
+    StalledDisk,
+    FullDisk,
+    DiskErrors,
+    MetadataStoreError,
+    FlippedBit,
+    LostFiles,
+    OlderCopy,
+    EmptyDisk,
+}
+
+use FaultKind::*;
+
+impl FaultKind {
+    #[rustfmt::skip] // A list.
+    pub const ALL: &[Self] = &[
+        Kill, Stop, Pause, PowerCut, PowerCutEverywhere, ClockJump,
+        Isolate, DropInbound, DropOutbound, CutLink, Split, Refuse, SlowNetwork, SlowMetadata, BrokenConnections,
+        Duplicates,
+        SlowDisk, StalledDisk, FullDisk, DiskErrors, MetadataStoreError, FlippedBit, LostFiles, OlderCopy, EmptyDisk,
+    ];
+
+    pub fn applies(self, nodes: u64, is_one_at_a_time: bool) -> bool {
+        match self {
+            Kill | Stop | Pause | PowerCut | StalledDisk | FullDisk | MetadataStoreError => true,
+            SlowDisk | DiskErrors => !is_one_at_a_time,
+            PowerCutEverywhere | Split | Refuse | SlowNetwork | SlowMetadata | BrokenConnections => {
+                nodes > 1 && !is_one_at_a_time
+            }
+            _ => nodes > 1,
+        }
+    }
+
+    pub fn destroys_data(self) -> bool {
+        matches!(self, FlippedBit | LostFiles | OlderCopy | EmptyDisk)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Trigger {
+    Immediately,
+    NextLogMessage,
+    NextFileOperation,
+}
+
+#[derive(Debug)]
+pub struct Fault {
+    pub kind: FaultKind,
+    /// The time between the previous fault and this one.
+    pause: Duration,
+    trigger: Trigger,
+    /// `None` stands for the current controller.
+    node: Option<NodeId>,
+    duration: Duration,
+}
+
+/// Injects all faults, except those whose numbers are in `SKIP`, and returns when the last one has ended.
+pub async fn run() {
+    let plan = &world().plan;
+    let skipped = settings::numbers("SKIP");
+
+    // Restoring a copy that was made just as another voter failed is a documented limit, so the copy comes well before.
+    sleep(Duration::from_secs(3)).await;
+    let older_copy = &Cell::new(Some(world().machine(plan.unreliable_node).disk().after(Crash::KeepAll)));
+    sleep(Duration::from_secs(3)).await;
+
+    let mut start = Duration::ZERO;
+    let mut overlapping = Vec::new();
+    for (number, fault) in (0..).zip(&plan.faults) {
+        start += fault.pause;
+        if skipped.contains(&number) {
+            continue;
+        }
+        if plan.is_one_at_a_time {
+            sleep(fault.pause).await;
+            fault.run(number, older_copy).await;
+            checks::until_healthy().await;
+        } else {
+            overlapping.push(async move {
+                sleep(start).await;
+                fault.run(number, older_copy).await;
+            });
+        }
+    }
+    join_all(overlapping).await;
+}
+
+impl Fault {
+    pub fn draw(kind: FaultKind, nodes: u64, pause_max_ms: u64) -> Self {
+        Self {
+            kind,
+            pause: random::millis(..pause_max_ms),
+            trigger: pick(&[Trigger::Immediately, Trigger::NextLogMessage, Trigger::NextFileOperation]),
+            node: (!random::one_in(4)).then(|| NodeId::new(random::number(1..=nodes))),
+            duration: random::millis(..pick(&[1_000, 5_000, 10_000, 25_000])),
+        }
+    }
+
+    fn target(&self) -> &'static Machine {
+        if self.kind.destroys_data() || self.kind == ClockJump {
+            return world().machine(world().plan.unreliable_node);
+        }
+        let controller = || world().gateways().find_map(|gateway| gateway.describe_cluster().controller);
+        world().machine(self.node.or_else(controller).unwrap_or(NodeId::new(1)))
+    }
+
+    async fn run(&self, number: u64, older_copy: &Cell<Option<Disk>>) {
+        let machine = self.target();
+        let trigger = async {
+            match self.trigger {
+                Trigger::Immediately => {}
+                Trigger::NextLogMessage => trace::NODE_LOGGED.notified().await,
+                Trigger::NextFileOperation => machine.disk().restructured.notified().await,
+            }
+            sleep(random::millis(..pick(&[1, 10, 100]))).await;
+        };
+        let _ = timeout(Duration::from_secs(3), trigger).await;
+
+        info!("fault {number} starts: {:?} on node {} for {:?}", self.kind, machine.id, self.duration);
+        tokio::join!(self.inject(machine, older_copy), sleep(self.duration), async {
+            if world().plan.is_one_at_a_time {
+                let _ = timeout(self.duration, checks::stays_available(self.kind, machine.id)).await;
+            }
+        });
+        info!("fault {number} ends");
+    }
+
+    async fn inject(&self, machine: &Machine, older_copy: &Cell<Option<Disk>>) {
+        let power_cut = || pick(&[Crash::LoseAll, Crash::Random(random::number(..))]);
+        match self.kind {
+            Kill => machine.crash(Crash::Kill, self.duration),
+            PowerCut => machine.crash(power_cut(), self.duration),
+            PowerCutEverywhere => {
+                for machine in &world().machines {
+                    machine.crash(power_cut(), pick(&[Duration::ZERO, self.duration / 4, self.duration]));
+                }
+            }
+            Stop => {
+                if let Some(process) = machine.process() {
+                    process.terminate.cancel();
+                    let _ = timeout(Duration::from_secs(30), process.ended.cancelled()).await;
+                    machine.crash(Crash::Kill, self.duration);
+                    sleep(self.duration).await;
+                }
+            }
+            Pause => machine.process().into_iter().for_each(|process| process.pid.pause(self.duration)),
+            ClockJump => {
+                set_wall_offset(machine, pick(&[-1, 1]) * pick(&[3_000, 600_000, 400 * 86_400_000]));
+                sleep(self.duration).await;
+                set_wall_offset(machine, 0);
+            }
+            OlderCopy | EmptyDisk => {
+                // A disk is replaced only once, so that no node returns with a disk that the cluster has given up.
+                if let Some(copy) = older_copy.take() {
+                    machine.crash(Crash::LoseAll, self.duration);
+                    machine.state.lock().disk = if self.kind == OlderCopy { copy } else { Disk::empty() };
+                }
+            }
+            FlippedBit | LostFiles => _ = self.damage_replica(machine),
+            SlowDisk | StalledDisk | FullDisk | DiskErrors | MetadataStoreError => self.disturb_disk(machine).await,
+            _ => self.disturb_network(machine.id),
+        }
+    }
+
+    fn disturb_network(&self, node: NodeId) {
+        let mut others = random::shuffled(world().machines.iter().map(|it| it.id).filter(|id| *id != node));
+        let mut own = BTreeSet::from([node]);
+        match self.kind {
+            CutLink => others.truncate(1),
+            Split => own.extend(others.pop()),
+            _ => {}
+        }
+        let others = BTreeSet::from_iter(others);
+
+        let delay = Duration::from_millis(pick(&[20, 200, 1_500]));
+        let effect = match self.kind {
+            Refuse => Effect::Refuse,
+            SlowNetwork => Effect::Delay(delay),
+            SlowMetadata => Effect::DelayMetadata(delay),
+            BrokenConnections => Effect::Break(pick(&[3, 20])),
+            Duplicates => Effect::Duplicate,
+            _ => Effect::Drop,
+        };
+
+        let until = os::now() + self.duration;
+        let mut rules = world().network.lock();
+        if self.kind != DropOutbound {
+            rules.push(Rule { from: others.clone(), to: own.clone(), effect, until });
+        }
+        if !matches!(self.kind, DropInbound | Refuse) {
+            rules.push(Rule { from: own, to: others, effect, until });
+        }
+    }
+
+    async fn disturb_disk(&self, machine: &Machine) {
+        let disk = machine.disk();
+        let mut plan = FaultPlan { seed: random::number(1..), ..FaultPlan::default() };
+        match self.kind {
+            SlowDisk => disk.timing.lock().slowdown = pick(&[10, 100]),
+            StalledDisk => {
+                let mut timing = disk.timing.lock();
+                timing.stalled_until = os::now() + self.duration;
+                timing.stalls_metadata = random::one_in(2);
+            }
+            FullDisk => plan.capacity = Some(disk.files.used() + pick(&[0, MIN_FREE_BYTES]) + random::number(..20_000)),
+            MetadataStoreError => disk.fail_next_metadata_write(true),
+            _ => {
+                use Operation::*;
+                let on = pick(&[
+                    Sync,
+                    Sync,
+                    Sync,
+                    Write,
+                    Write,
+                    SyncDirectory,
+                    Create,
+                    Rename,
+                    Remove,
+                    SetLength,
+                    Read,
+                    Open,
+                ]);
+                let times = pick(&[1, 3, 50]);
+                plan.failures.push(Failure { on: Some(on), skip: random::number(..5), times, kind: ErrorKind::Other });
+                info!("{times} operations of the kind {on:?} will fail");
+            }
+        }
+        disk.files.set_plan(plan);
+        sleep(self.duration).await;
+
+        disk.timing.lock().slowdown = 1;
+        disk.files.set_plan(FaultPlan::default());
+        machine.disk().fail_next_metadata_write(false);
+    }
+
+    /// Damages a file of a partition that has other replicas.
+    fn damage_replica(&self, machine: &Machine) -> Option<()> {
+        let image = world().metadata();
+        let replicated = image.partitions().filter(|(topic, ..)| !checks::may_lose_records(topic));
+        let paths = replicated.flat_map(|(topic, index, _)| machine.disk().paths(&format!("{}-{index}", topic.name)));
+        let length = |path: &std::path::Path| machine.disk().files.length(path).unwrap_or(0);
+        let path = random::shuffled(paths).into_iter().find(|path| length(path) > 100)?;
+
+        if self.kind == FlippedBit {
+            let position = random::number(..length(&path).clamp(1, 20_000));
+            info!("flipping a bit of byte {position} in {}", path.display());
+            return machine.disk().files.flip_bit(&path, position, random::number(..8) as u8).ok();
+        }
+
+        machine.crash(Crash::Kill, self.duration);
+        let files = machine.disk().files;
+        let lost = pick(&[&path, path.parent()?]);
+        info!("removing {}", lost.display());
+        if lost == path { files.remove_file(lost) } else { files.remove_dir_all(lost) }.ok()
+    }
+}
+
+fn set_wall_offset(machine: &Machine, offset_ms: i64) {
+    info!("the clock of node {} is now wrong by {offset_ms} ms", machine.id);
+    machine.state.lock().clock.wall_offset_ms = offset_ms;
+    machine.process().into_iter().for_each(|process| process.pid.set_wall_offset(offset_ms));
+}

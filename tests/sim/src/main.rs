@@ -1,0 +1,96 @@
+//! Runs a whole cluster in a deterministic simulation. `docs/SIMULATION.md` describes the design and the settings.
+//!
+//! With `SEED`, this process plays that seed. Otherwise it starts one process for each of many seeds.
+
+mod checks;
+mod client;
+mod disk;
+mod faults;
+mod network;
+mod node;
+mod operator;
+mod os;
+mod plan;
+mod random;
+mod runner;
+mod settings;
+mod trace;
+mod workloads;
+mod world;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use crate::plan::Plan;
+use crate::world::{World, world};
+
+const CPU_SECONDS_MAX: u64 = 600;
+
+fn main() -> ExitCode {
+    let Some(seed) = settings::number("SEED") else { return runner::run() };
+    let level = settings::text("LOG").as_deref().unwrap_or("info").parse();
+    let level = level.unwrap_or_else(|_| settings::reject("LOG must be off, error, warn, info or debug"));
+
+    os::pin_to_cpu(settings::number("SIM_WORKER").unwrap_or(std::process::id().into()) as usize);
+    os::limit_cpu_time(CPU_SECONDS_MAX);
+    random::seed(seed);
+    os::start();
+    trace::start(seed, level);
+
+    World::create(Plan::draw());
+    println!("faults={}", world().plan.faults.len());
+    tracing::debug!("{:?}", world().plan);
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let tasks = LocalSet::new();
+    tasks.block_on(&runtime, play());
+    trace::finish(seed, 0)
+}
+
+async fn play() {
+    let workloads = workloads::draw();
+    info!("{} nodes, with the workloads {:?}", world().plan.nodes, Vec::from_iter(workloads.iter().map(|it| it.name)));
+    for machine in &world().machines {
+        spawn_local(machine.supervise());
+    }
+    spawn_local(checks::watch_metadata());
+    checks::until_healthy().await;
+    finishes("the setup", client::create_topic(checks::PROBE_TOPIC, world().plan.nodes as u32, &[])).await;
+
+    let clients = Vec::from_iter(workloads.iter().map(|workload| spawn_local((workload.run)())));
+    let operator = spawn_local(async {
+        sleep(Duration::from_secs(4)).await;
+        operator::run().await;
+    });
+    spawn_local(operator::repair());
+    faults::run().await;
+
+    info!("the faults have ended");
+    world().healed.cancel();
+    finishes("the operator", operator).await;
+    checks::until_healthy().await;
+
+    // Requests that the network has delayed arrive within this time.
+    sleep(Duration::from_secs(2)).await;
+    world().finishing.cancel();
+    for (workload, client) in workloads.iter().zip(clients) {
+        finishes(workload.name, client).await;
+    }
+
+    checks::eventually(checks::is_idle).await;
+    checks::eventually(checks::replicas_are_equal).await;
+}
+
+async fn finishes(name: &str, task: impl Future) {
+    let has_finished = timeout(checks::RECOVERY_MAX, task).await.is_ok();
+    assert!(
+        has_finished,
+        "{name} has not finished; health: {:?}; errors: {:?}",
+        checks::is_healthy(),
+        world().last_errors.lock()
+    );
+}

@@ -1,0 +1,232 @@
+//! A simulated machine, and the node process that runs on it. The process starts and stops its components in the same
+//! order as `server/src/node.rs`, but has no listeners.
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tidegate_cluster::broker::peer_service::PeerService;
+use tidegate_cluster::{Broker, BrokerParts, Gateway, Principal, SteadyClock};
+use tidegate_controller::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftTimeouts};
+use tidegate_controller::tasks::{Controller, MemberConfig, MemberStatus, WatchedTransport};
+use tidegate_model::metadata::image::ClusterSecret;
+use tidegate_storage::Store;
+use tidegate_storage::io::Crash;
+use tidegate_storage::kv::KvStore;
+use tidegate_types::time::SystemClock;
+use tidegate_types::{ClusterId, NodeId};
+use tokio::runtime::{Builder, Handle};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::info;
+use uuid::Uuid;
+
+use crate::disk::{DATA_DIRECTORY, Disk};
+use crate::network::Network;
+use crate::os::{self, MachineClock, Pid};
+use crate::random;
+use crate::world::world;
+
+pub const MIN_FREE_BYTES: u64 = 1 << 20;
+
+pub struct Machine {
+    pub id: NodeId,
+    pub state: Mutex<MachineState>,
+}
+
+pub struct MachineState {
+    pub disk: Disk,
+    pub clock: MachineClock,
+    /// The supervisor starts no process before this time.
+    pub down_until: Duration,
+    has_power: bool,
+    process: Option<&'static Process>,
+}
+
+/// One run of the node program. It is never dropped, because destructors would wait for its killed threads.
+pub struct Process {
+    pub pid: Pid,
+    pub service: OnceLock<Arc<PeerService>>,
+    /// A gateway with all permissions. It is set when the node starts to serve clients.
+    pub gateway: OnceLock<Gateway>,
+    /// The client requests in progress.
+    pub requests: TaskTracker,
+    /// Cancel this to send `SIGTERM`.
+    pub terminate: CancellationToken,
+    pub ended: CancellationToken,
+    runtime: OnceLock<Handle>,
+}
+
+impl Machine {
+    pub fn new(id: NodeId, down_until: Duration) -> Self {
+        let clock =
+            MachineClock { drift_ppm: random::pick(&[0, 50, 500]), wall_offset_ms: random::number(..50) as i64 };
+        Self {
+            id,
+            state: Mutex::new(MachineState { disk: Disk::empty(), clock, down_until, has_power: true, process: None }),
+        }
+    }
+
+    pub fn process(&self) -> Option<&'static Process> {
+        self.state.lock().process
+    }
+
+    pub fn gateway(&self) -> Option<&'static Gateway> {
+        self.process()?.gateway.get()
+    }
+
+    pub fn disk(&self) -> Disk {
+        self.state.lock().disk.clone()
+    }
+
+    pub fn has_power(&self) -> bool {
+        self.state.lock().has_power
+    }
+
+    /// Whether the machine is running or will be restarted.
+    pub fn is_in_service(&self) -> bool {
+        self.state.lock().down_until < Duration::MAX
+    }
+
+    /// Kills the process. Any crash other than [`Crash::Kill`] is a power failure.
+    pub fn crash(&self, crash: Crash, downtime: Duration) {
+        let mut state = self.state.lock();
+        state.disk = state.disk.after(crash);
+        state.has_power &= crash == Crash::Kill;
+        state.down_until = state.down_until.max(os::now().saturating_add(downtime));
+        if let Some(process) = state.process.take() {
+            process.pid.kill();
+            process.ended.cancel();
+        }
+    }
+
+    /// Restarts the node whenever it has ended, as systemd or Kubernetes would.
+    pub async fn supervise(&'static self) {
+        loop {
+            while self.state.lock().down_until > os::now() {
+                tokio::time::sleep(random::millis(10..200)).await;
+            }
+            self.start().ended.cancelled().await;
+        }
+    }
+
+    fn start(&'static self) -> &'static Process {
+        info!("starting node {}", self.id);
+        let mut state = self.state.lock();
+        let process: &Process = Box::leak(Box::new(Process {
+            pid: Pid::new(format!("node-{}", self.id).leak(), state.clock),
+            service: OnceLock::new(),
+            gateway: OnceLock::new(),
+            requests: TaskTracker::new(),
+            terminate: CancellationToken::new(),
+            ended: CancellationToken::new(),
+            runtime: OnceLock::new(),
+        }));
+        state.process = Some(process);
+        state.has_power = true;
+
+        process.pid.spawn(move || {
+            let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+            process.runtime.get_or_init(|| runtime.handle().clone());
+            let result = runtime.block_on(Box::pin(process.run(self.id, self.disk())));
+
+            info!("the process exits: {result:?}");
+            self.crash(Crash::Kill, random::millis(500..2_000));
+            loop {
+                std::thread::park();
+            }
+        });
+        process
+    }
+}
+
+impl Process {
+    pub fn runtime(&self) -> &Handle {
+        self.runtime.get().expect("the process has started")
+    }
+
+    async fn run(&self, id: NodeId, disk: Disk) -> Result<(), Box<dyn std::error::Error>> {
+        let plan = &world().plan;
+        let store = Store::open(Arc::new(disk.clone()), Path::new(DATA_DIRECTORY), id, Uuid::new_v4())?;
+        let store = Arc::new(store.keeping_free(MIN_FREE_BYTES));
+        let kv = KvStore::with_engine(Box::new(disk), &store.metadata_path(), id, Uuid::new_v4())?;
+        let clock = Arc::new(SteadyClock::new(Arc::new(SystemClock::new())));
+        let transport = WatchedTransport::new(Arc::new(Network(id)));
+
+        let cluster_id = ClusterId::new(Uuid::new_v4());
+        let secret = ClusterSecret::new(std::array::from_fn(|_| random::number(..) as u8));
+        let is_alone = plan.nodes == 1;
+        let raft = RaftConfig {
+            peer_address: (!is_alone).then(|| id.to_string()),
+            first_start: if is_alone { Bootstrap::NewCluster { cluster_id, secret } } else { Bootstrap::WaitToBeAdded },
+            timings: RaftTimeouts::with_election(plan.election_timeout),
+            compaction: plan.snapshots.clone(),
+        };
+        let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), transport.clone()).await?);
+
+        let belongs_to = store.identity().cluster_id;
+        let member = MemberConfig {
+            peer_address: id.to_string(),
+            cluster_id: belongs_to,
+            new_cluster: belongs_to.is_none().then_some((cluster_id, secret)),
+            initial_voters: (1..=plan.voters).map(|voter| (NodeId::new(voter), voter.to_string())).collect(),
+            seeds: Vec::new(),
+            has_secret: true,
+            joins_itself: true,
+        };
+        let controller =
+            (!is_alone).then(|| Controller::start(member, quorum.clone(), transport.clone(), clock.clone()));
+        let until_refused = async {
+            let Some(controller) = &controller else { return std::future::pending().await };
+            let is_refused = |status: &MemberStatus| matches!(status, MemberStatus::Refused(_));
+            format!("{:?}", *controller.status().wait_for(is_refused).await.unwrap())
+        };
+
+        let start = async {
+            if let Some(controller) = &controller {
+                self.service.get_or_init(|| PeerService::new(controller.clone()));
+                controller.status().wait_for(|status| *status == MemberStatus::Member).await.unwrap();
+            }
+            let controller = controller.clone().map(|controller| controller as _);
+            let config = plan.broker_config(id);
+            let parts = BrokerParts { config, store, quorum: quorum.clone(), controller, peers: transport, clock };
+            Broker::start(parts).await
+        };
+        let serve = async {
+            self.serve(start.await?).await;
+            Ok(())
+        };
+        tokio::select! {
+            result = serve => result,
+            reason = quorum.until_failed() => {
+                assert!(reason.contains("injected failure"), "Raft has failed: {reason}");
+                Err(reason.into())
+            }
+            reason = until_refused => Err(reason.into()),
+        }
+    }
+
+    async fn serve(&self, broker: Broker) {
+        if let Some(service) = self.service.get() {
+            service.set_broker(&broker);
+        }
+        self.gateway.get_or_init(|| Gateway::new(&broker, Principal::ANONYMOUS));
+        info!("the node serves clients");
+
+        let node = Gateway::new(&broker, Principal::NODE);
+        let stop_auditing = CancellationToken::new();
+        let sampling = tokio::spawn(node.clone().sample_rates());
+        let queues = tokio::spawn(node.clone().run_queues());
+        let auditing = tokio::spawn(node.write_audit(Box::pin(stop_auditing.clone().cancelled_owned())));
+        self.terminate.cancelled().await;
+
+        broker.hand_over().await;
+        stop_auditing.cancel();
+        auditing.await.unwrap();
+        broker.drain();
+        sampling.await.unwrap();
+        queues.await.unwrap();
+        broker.stop().await;
+    }
+}

@@ -1,0 +1,23 @@
+//! Reads the variables that `make sim` passes in the environment.
+
+pub fn text(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+pub fn number(name: &str) -> Option<u64> {
+    text(name).map(|value| parse(name, &value))
+}
+
+/// Reads a list of numbers that are separated by commas.
+pub fn numbers(name: &str) -> Vec<u64> {
+    text(name).iter().flat_map(|list| list.split(',')).map(|value| parse(name, value)).collect()
+}
+
+fn parse(name: &str, value: &str) -> u64 {
+    value.parse().unwrap_or_else(|_| reject(&format!("{name} must be a whole number, not '{value}'")))
+}
+
+pub fn reject(reason: &str) -> ! {
+    eprintln!("error: {reason}; docs/SIMULATION.md lists the settings");
+    crate::os::exit(2)
+}

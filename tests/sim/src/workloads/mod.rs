@@ -1,0 +1,35 @@
+//! The clients of a run. Each workload uses its own topics, and checks the guarantees of one feature.
+//!
+//! A workload works while [`World::is_running`](crate::world::World::is_running), and panics when it sees a violation.
+//! It then shows that it can still make progress, verifies the final state, and returns.
+
+mod records;
+
+use futures_util::future::LocalBoxFuture;
+
+use crate::{random, settings};
+
+#[derive(Clone, Copy)]
+pub struct Workload {
+    pub name: &'static str,
+    pub run: fn() -> LocalBoxFuture<'static, ()>,
+}
+
+const ALL: &[Workload] = &[
+    Workload { name: "records", run: || Box::pin(records::run(records::Cleanup::Trim)) },
+    Workload { name: "retention", run: || Box::pin(records::run(records::Cleanup::Retention)) },
+    Workload { name: "compaction", run: || Box::pin(records::run(records::Cleanup::Compaction)) },
+];
+
+/// Draws the run's workloads, unless `WORKLOADS` names them.
+pub fn draw() -> Vec<Workload> {
+    let Some(names) = settings::text("WORKLOADS") else {
+        return random::shuffled(ALL).into_iter().take(random::pick(&[1, 2, 3])).copied().collect();
+    };
+    let find = |name| {
+        ALL.iter()
+            .find(|it| it.name == name)
+            .unwrap_or_else(|| settings::reject(&format!("there is no workload '{name}'")))
+    };
+    names.split(',').map(find).copied().collect()
+}
