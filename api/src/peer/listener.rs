@@ -40,7 +40,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The response body for a caller that connects without TLS. The calling node reports the `detail`.
 const USE_TLS: &str = "{\"detail\":\"this peer listener needs TLS: set tls.peer.certificate.file, tls.peer.key.file and tls.peer.ca.file\"}\n";
 
-type Answer = Response<PeerResponseBody>;
+type HttpResponse = Response<PeerResponseBody>;
 
 /// Serves other nodes until `shutdown` completes, and then aborts the requests in progress.
 pub fn serve(
@@ -137,7 +137,7 @@ impl Connection {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Answer {
+    async fn answer(&self, request: Request<Incoming>) -> HttpResponse {
         let is_of_node =
             request.method() == Method::POST && request.headers().get(HOST).is_some_and(|host| host == handshake::HOST);
         let stage = *self.stage.lock();
@@ -152,7 +152,7 @@ impl Connection {
         }
     }
 
-    fn hello(&self, headers: &HeaderMap) -> Answer {
+    fn hello(&self, headers: &HeaderMap) -> HttpResponse {
         let Some((versions, callers_nonce)) = handshake::read_hello(headers) else {
             return refuse(
                 StatusCode::BAD_REQUEST,
@@ -171,7 +171,7 @@ impl Connection {
         accept(headers)
     }
 
-    fn proof(&self, nonces: &Nonces, headers: &HeaderMap) -> Answer {
+    fn proof(&self, nonces: &Nonces, headers: &HeaderMap) -> HttpResponse {
         if !self.secret.is_proved(Side::Caller, nonces, headers) {
             *self.stage.lock() = Stage::Refused;
             return refuse(StatusCode::FORBIDDEN, "the nodes have different values of cluster.secret");
@@ -180,7 +180,7 @@ impl Connection {
         accept(HeaderMap::from_iter([(PROOF_HEADER, self.secret.prove(Side::Listener, nonces))]))
     }
 
-    async fn call(&self, request: Request<Incoming>) -> Answer {
+    async fn call(&self, request: Request<Incoming>) -> HttpResponse {
         // Cluster-internal requests, including replication, use HTTP/1.1.
         let is_own = request.version() == Version::HTTP_11;
         let body = request.into_body();
@@ -203,14 +203,14 @@ impl Connection {
     }
 }
 
-fn accept(headers: HeaderMap) -> Answer {
-    let mut response = Answer::default();
+fn accept(headers: HeaderMap) -> HttpResponse {
+    let mut response = HttpResponse::default();
     *response.headers_mut() = headers;
     response
 }
 
 /// Builds an error response (RFC 9457) that closes the connection.
-fn refuse(status: StatusCode, detail: &str) -> Answer {
+fn refuse(status: StatusCode, detail: &str) -> HttpResponse {
     metrics::counter!("tidegate_peer_refusals_total").increment(1);
     let problem = serde_json::json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
     let mut response = Response::new(Bytes::from(format!("{problem}\n")).into());

@@ -21,7 +21,7 @@ use tidegate_types::cluster_config;
 use tokio::time::{Instant, timeout};
 
 use super::address::{Allowed, Denied, destination};
-use super::flow::Answer;
+use super::flow::ResponseKind;
 use super::message::Message;
 use crate::state::ApiState;
 
@@ -185,7 +185,7 @@ impl Endpoint {
         node: &Gateway,
         message: Message,
         keys: &[SigningKey],
-    ) -> (Answer, PushAttempt) {
+    ) -> (ResponseKind, PushAttempt) {
         let time = node.now();
         let begun = Instant::now();
         let headers = message.signed_headers(keys, time);
@@ -198,7 +198,7 @@ impl Endpoint {
             Ok(mut response) => {
                 let status = response.status().as_u16();
                 let wants_no_retry = response.headers().get(RETRY).is_some_and(|value| value == "never");
-                let answer = Answer::of(status, retry_after(response.headers(), node.now()), wants_no_retry);
+                let answer = ResponseKind::of(status, retry_after(response.headers(), node.now()), wants_no_retry);
 
                 let mut read = 0;
                 while read < RESPONSE_BYTES_MAX
@@ -208,9 +208,11 @@ impl Endpoint {
                 }
                 (answer, Some(status), None)
             }
-            Err(error) => {
-                (if error.is_connect() { Answer::Unreachable } else { Answer::Broken }, None, Some(reason(&error)))
-            }
+            Err(error) => (
+                if error.is_connect() { ResponseKind::Unreachable } else { ResponseKind::Broken },
+                None,
+                Some(reason(&error)),
+            ),
         };
         let duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         (answer, PushAttempt { time, id: message.id, records: message.records, duration_ms, status, error })

@@ -33,7 +33,7 @@ const PROBE_CHOICE_MAX: usize = 1_000;
 
 /// The classification of an endpoint's response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum ResponseKind {
     Delivered,
     Failed { retry_after: Option<Duration> },
     Refused,
@@ -43,7 +43,7 @@ pub(super) enum Answer {
     Unreachable,
 }
 
-impl Answer {
+impl ResponseKind {
     pub(super) fn of(status: u16, retry_after: Option<Duration>, wants_no_retry: bool) -> Self {
         let retry_after = retry_after.map(|time| time.clamp(PAUSE_MIN, RETRY_AFTER_MAX));
         match status {
@@ -140,22 +140,24 @@ impl FlowControl {
 
     /// Updates the flow control state with the webhook's response for the records `ids`. Returns how to acknowledge
     /// each record to the queue.
-    pub(super) fn end(&mut self, ids: &[&str], response: Answer, now: Instant) -> Vec<AckType> {
+    pub(super) fn end(&mut self, ids: &[&str], response: ResponseKind, now: Instant) -> Vec<AckType> {
         self.under_way -= 1;
         let ack_type = match response {
-            Answer::Delivered => AckType::Ack,
-            Answer::Failed { retry_after } => AckType::Nack { delay_ms: retry_after.map(|time| millis(time).into()) },
-            Answer::Refused => AckType::Reject,
-            Answer::Gone => {
+            ResponseKind::Delivered => AckType::Ack,
+            ResponseKind::Failed { retry_after } => {
+                AckType::Nack { delay_ms: retry_after.map(|time| millis(time).into()) }
+            }
+            ResponseKind::Refused => AckType::Reject,
+            ResponseKind::Gone => {
                 self.not_before = now + PAUSE_MIN;
                 return vec![AckType::Release; ids.len()];
             }
-            Answer::Throttled { .. } | Answer::Broken | Answer::Unreachable => {
+            ResponseKind::Throttled { .. } | ResponseKind::Broken | ResponseKind::Unreachable => {
                 return self.slow_down(ids, response, now);
             }
         };
 
-        if response == Answer::Delivered {
+        if response == ResponseKind::Delivered {
             self.successes += 1;
             self.window = self.concurrency.min(self.window + 1);
             ids.iter().for_each(|id| _ = self.waiting.remove(*id));
@@ -167,17 +169,17 @@ impl FlowControl {
         vec![ack_type; ids.len()]
     }
 
-    fn slow_down(&mut self, ids: &[&str], response: Answer, now: Instant) -> Vec<AckType> {
+    fn slow_down(&mut self, ids: &[&str], response: ResponseKind, now: Instant) -> Vec<AckType> {
         self.window = (self.window / 2).max(1);
         let first = ids.first().copied().unwrap_or_default();
         if self.failed_ids.len() < BREAKER_THRESHOLD
-            && (response != Answer::Broken || !self.failed_ids.iter().any(|id| id == first))
+            && (response != ResponseKind::Broken || !self.failed_ids.iter().any(|id| id == first))
         {
             self.failed_ids.push(first.to_owned());
         }
 
         // Requests that were already in flight when the pause started do not extend it.
-        let asked = if let Answer::Throttled { retry_after } = response { Some(retry_after) } else { None };
+        let asked = if let ResponseKind::Throttled { retry_after } = response { Some(retry_after) } else { None };
         if self.failed_ids.len() == BREAKER_THRESHOLD && asked.flatten().is_none() && now >= self.not_before {
             self.window = 1;
             self.probe_pause = Some(self.probe_pause.map_or(PAUSE_MIN, doubled));
@@ -191,12 +193,12 @@ impl FlowControl {
         ids.iter().map(|id| self.wait(id, response, now)).collect()
     }
 
-    fn wait(&mut self, id: &str, response: Answer, now: Instant) -> AckType {
+    fn wait(&mut self, id: &str, response: ResponseKind, now: Instant) -> AckType {
         let before = self.waiting.get(id).copied();
         let pause = before.map_or(PAUSE_MIN, |before| doubled(before.pause));
         self.waiting.insert(id.to_owned(), RetryState { successes: self.successes, since: now, pause });
 
-        if response != Answer::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
+        if response != ResponseKind::Unreachable && before.is_some_and(|before| before.successes < self.successes) {
             return AckType::Nack { delay_ms: None };
         }
         // Make the record due just after the endpoint's pause, so that the next request tries a different record. The
@@ -218,7 +220,7 @@ fn millis(time: Duration) -> u32 {
 mod tests {
     use super::*;
 
-    fn send(flow: &mut FlowControl, id: &str, response: Answer) -> AckType {
+    fn send(flow: &mut FlowControl, id: &str, response: ResponseKind) -> AckType {
         let now = flow.not_before;
         assert!(flow.room(now) > 0);
         flow.begin();
@@ -229,26 +231,27 @@ mod tests {
     fn statuses_have_their_answers() {
         let seconds = |count| Some(Duration::from_secs(count));
         for (status, retry_after, wants_no_retry, answer) in [
-            (204, None, true, Answer::Delivered),
-            (500, seconds(0), false, Answer::Failed { retry_after: seconds(1) }),
-            (422, None, true, Answer::Refused),
-            (410, None, false, Answer::Gone),
-            (429, seconds(9_999), false, Answer::Throttled { retry_after: seconds(3_600) }),
-            (302, None, false, Answer::Broken),
-            (502, seconds(5), false, Answer::Broken),
+            (204, None, true, ResponseKind::Delivered),
+            (500, seconds(0), false, ResponseKind::Failed { retry_after: seconds(1) }),
+            (422, None, true, ResponseKind::Refused),
+            (410, None, false, ResponseKind::Gone),
+            (429, seconds(9_999), false, ResponseKind::Throttled { retry_after: seconds(3_600) }),
+            (302, None, false, ResponseKind::Broken),
+            (502, seconds(5), false, ResponseKind::Broken),
         ] {
-            assert_eq!(Answer::of(status, retry_after, wants_no_retry), answer, "{status}");
+            assert_eq!(ResponseKind::of(status, retry_after, wants_no_retry), answer, "{status}");
         }
     }
 
     /// An hour-long endpoint outage of any kind uses up no delivery attempts, with one record or with many.
     #[test]
     fn an_outage_costs_no_failure() {
-        for response in [Answer::Unreachable, Answer::Broken, Answer::Throttled { retry_after: None }] {
+        for response in [ResponseKind::Unreachable, ResponseKind::Broken, ResponseKind::Throttled { retry_after: None }]
+        {
             for records in [1, 3, 1_000] {
                 let start = Instant::now();
                 let mut flow = FlowControl::new(16, start);
-                (0..20).for_each(|_| assert_eq!(send(&mut flow, "good", Answer::Delivered), AckType::Ack));
+                (0..20).for_each(|_| assert_eq!(send(&mut flow, "good", ResponseKind::Delivered), AckType::Ack));
                 assert_eq!(flow.window, 16);
 
                 for attempt in 0..70 {
@@ -258,11 +261,11 @@ mod tests {
                         "{response:?}: {ack_type:?}"
                     );
                 }
-                let is_open = response != Answer::Broken || records >= BREAKER_THRESHOLD;
+                let is_open = response != ResponseKind::Broken || records >= BREAKER_THRESHOLD;
                 assert_eq!((flow.is_breaker_open(), flow.window), (is_open, 1), "{response:?}");
                 assert_eq!(flow.not_before - start > Duration::from_secs(3_600), is_open);
 
-                send(&mut flow, "0", Answer::Delivered);
+                send(&mut flow, "0", ResponseKind::Delivered);
                 assert_eq!((flow.is_breaker_open(), flow.window), (false, 2));
             }
         }
@@ -270,19 +273,21 @@ mod tests {
 
     #[test]
     fn a_record_does_not_wait_for_a_long_pause() {
-        let throttled = Answer::Throttled { retry_after: Some(RETRY_AFTER_MAX) };
+        let throttled = ResponseKind::Throttled { retry_after: Some(RETRY_AFTER_MAX) };
         let ack_type = send(&mut FlowControl::new(16, Instant::now()), "any", throttled);
         assert_eq!(ack_type, AckType::Postpone { delay_ms: 61_000 });
     }
 
     #[test]
     fn a_record_fails_only_while_others_succeed() {
-        for (answer, fails) in
-            [(Answer::Broken, true), (Answer::Throttled { retry_after: None }, true), (Answer::Unreachable, false)]
-        {
+        for (answer, fails) in [
+            (ResponseKind::Broken, true),
+            (ResponseKind::Throttled { retry_after: None }, true),
+            (ResponseKind::Unreachable, false),
+        ] {
             let mut flow = FlowControl::new(16, Instant::now());
             assert!(matches!(send(&mut flow, "bad", answer), AckType::Postpone { .. }));
-            send(&mut flow, "good", Answer::Delivered);
+            send(&mut flow, "good", ResponseKind::Delivered);
             assert_eq!(send(&mut flow, "bad", answer) == AckType::Nack { delay_ms: None }, fails, "{answer:?}");
         }
     }
@@ -290,10 +295,10 @@ mod tests {
     #[test]
     fn a_record_does_not_fail_with_its_batch() {
         let mut flow = FlowControl::new(16, Instant::now());
-        send(&mut flow, "bad", Answer::Broken);
-        send(&mut flow, "good", Answer::Delivered);
+        send(&mut flow, "bad", ResponseKind::Broken);
+        send(&mut flow, "good", ResponseKind::Delivered);
         flow.begin();
-        let ack_types = flow.end(&["bad", "new"], Answer::Broken, flow.not_before);
+        let ack_types = flow.end(&["bad", "new"], ResponseKind::Broken, flow.not_before);
         assert!(matches!(ack_types[..], [AckType::Nack { .. }, AckType::Postpone { .. }]), "{ack_types:?}");
     }
 
@@ -301,14 +306,14 @@ mod tests {
     fn bad_records_do_not_slow_good_ones() {
         let start = Instant::now();
         let mut flow = FlowControl::new(4, start);
-        (0..4).for_each(|_| _ = send(&mut flow, "good", Answer::Delivered));
+        (0..4).for_each(|_| _ = send(&mut flow, "good", ResponseKind::Delivered));
         for id in 0..20 {
-            let ack_type = send(&mut flow, &id.to_string(), Answer::Failed { retry_after: Some(PAUSE_MAX) });
+            let ack_type = send(&mut flow, &id.to_string(), ResponseKind::Failed { retry_after: Some(PAUSE_MAX) });
             assert_eq!(ack_type, AckType::Nack { delay_ms: Some(60_000) });
         }
         assert_eq!(flow.room(start), 4);
 
-        send(&mut flow, "any", Answer::Throttled { retry_after: Some(PAUSE_MAX) });
+        send(&mut flow, "any", ResponseKind::Throttled { retry_after: Some(PAUSE_MAX) });
         assert_eq!([flow.room(start + PAUSE_MAX - PAUSE_MIN), flow.room(start + PAUSE_MAX)], [0, 2]);
     }
 }

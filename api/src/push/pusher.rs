@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connections::{Connection, Connections};
 use super::endpoint::{AddressGuard, Endpoint};
-use super::flow::{Answer, FlowControl};
+use super::flow::{FlowControl, ResponseKind};
 use super::message::Message;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::state::ApiState;
@@ -70,7 +70,7 @@ struct ConnectionWait {
 /// The outcome of a finished push request.
 struct Sent {
     jobs: Vec<Job>,
-    answer: Answer,
+    answer: ResponseKind,
     attempt: PushAttempt,
     connection: Connection,
 }
@@ -227,9 +227,9 @@ impl Pusher {
         metrics::counter!("tidegate_queue_pushes_total", "outcome" => answer.outcome()).increment(1);
         let ids = Vec::from_iter(jobs.iter().map(|job| job.record.id.as_str()));
         let ack_types = self.flow.end(&ids, answer, Instant::now());
-        self.is_gone |= answer == Answer::Gone;
+        self.is_gone |= answer == ResponseKind::Gone;
 
-        let error = (answer != Answer::Delivered).then(|| describe(&attempt));
+        let error = (answer != ResponseKind::Delivered).then(|| describe(&attempt));
         let acks = Vec::from_iter(jobs.iter().zip(ack_types).map(|(job, ack_type)| RecordAck {
             receipt: job.delivery.receipt,
             ack_type,

@@ -60,7 +60,8 @@ pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// Why this node's metadata differs from the other nodes'; `None` if it does not.
     fn why_metadata_differs(&self) -> Option<String>;
 
-    /// The members that do not respond to this node, although they were online.
+    /// The nodes that stopped responding to this node while they were online. A node stays in the set after it is
+    /// fenced, until it responds again.
     fn unreachable(&self) -> BTreeSet<NodeId>;
 
     /// The online nodes that have not responded to this node for 90% of the broker session timeout.

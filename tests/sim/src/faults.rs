@@ -97,7 +97,6 @@ pub struct Fault {
 /// Injects all faults, except those whose numbers are in `SKIP`, and returns when the last one has ended.
 pub async fn run() {
     let plan = &world().plan;
-    let skipped = settings::numbers("SKIP");
 
     // Restoring a copy that was made just as another voter failed is a documented limit, so the copy comes well before.
     sleep(Duration::from_secs(3)).await;
@@ -108,9 +107,6 @@ pub async fn run() {
     let mut overlapping = Vec::new();
     for (number, fault) in (0..).zip(&plan.faults) {
         start += fault.pause;
-        if skipped.contains(&number) {
-            continue;
-        }
         if plan.is_one_at_a_time {
             sleep(fault.pause).await;
             fault.run(number, older_copy).await;
@@ -145,6 +141,10 @@ impl Fault {
     }
 
     async fn run(&self, number: u64, older_copy: &Cell<Option<Disk>>) {
+        if settings::numbers("SKIP").contains(&number) {
+            return;
+        }
+
         let machine = self.target();
         let trigger = async {
             match self.trigger {

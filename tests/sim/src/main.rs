@@ -53,7 +53,7 @@ fn main() -> ExitCode {
 
 async fn play() {
     let workloads = workloads::draw();
-    info!("{} nodes, with the workloads {:?}", world().plan.nodes, Vec::from_iter(workloads.iter().map(|it| it.name)));
+    info!("{} nodes, with the workloads {workloads:?}", world().plan.nodes);
     for machine in &world().machines {
         spawn_local(machine.supervise());
     }

@@ -15,7 +15,7 @@ use crate::checks::may_lose_records;
 use crate::client::{Failure, new_record, request, retry};
 use crate::random::{self, one_in, pick};
 use crate::world::world;
-use crate::{faults, os};
+use crate::{faults, os, settings};
 
 #[derive(Debug, Clone, Copy)]
 enum Action {
@@ -43,7 +43,9 @@ pub async fn run() {
         UseScratchTopic,
     ]);
     actions.truncate(pick(&[0, 2, 4, 8]));
-    actions.extend(one_in(12).then_some(CreateLargeTopic));
+    actions.extend(one_in(if world().plan.is_one_at_a_time { 10 } else { 60 }).then_some(CreateLargeTopic));
+    let all = [Move, CancelMove, Drain, ElectPreferred, ChangeConfig, UseScratchTopic, CreateLargeTopic];
+    let actions = settings::choices("ACTIONS", &all).unwrap_or(actions);
     let pause_max_ms = pick(&[400, 3_000]);
 
     let act = async {

@@ -35,10 +35,11 @@ impl Plan {
         let nodes = pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5]);
         let nodes = settings::number("NODES").unwrap_or(nodes);
         let voters = if nodes == 5 { pick(&[3, 5]) } else { nodes };
-        let is_one_at_a_time = nodes > 1 && one_in(4);
+        let chosen = settings::choices("FAULTS", FaultKind::ALL);
+        let is_one_at_a_time = nodes > 1 && one_in(4) && chosen.iter().flatten().all(|kind| kind.applies(nodes, true));
 
         let applicable = FaultKind::ALL.iter().copied().filter(|kind| kind.applies(nodes, is_one_at_a_time));
-        let mut kinds = random::shuffled(applicable);
+        let mut kinds = random::shuffled(applicable.filter(|kind| chosen.as_ref().is_none_or(|it| it.contains(kind))));
         kinds.truncate(pick(&[2, 3, 5, 8, 99]));
         let count = if is_one_at_a_time { 4 } else { pick(&[6, 12, 20]) };
         let pause_max_ms = pick(&[2_000, 5_000, 8_000]);
@@ -51,7 +52,10 @@ impl Plan {
             is_one_at_a_time,
             has_client_faults: one_in(2),
             unreliable_node: NodeId::new(random::number(1..=nodes)),
-            faults: (0..count).map(|_| Fault::draw(pick(&kinds), nodes, pause_max_ms)).collect(),
+            faults: (0..count)
+                .filter(|_| !kinds.is_empty())
+                .map(|_| Fault::draw(pick(&kinds), nodes, pause_max_ms))
+                .collect(),
             broker: draw_broker_config(voters),
         }
     }

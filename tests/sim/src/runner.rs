@@ -25,6 +25,7 @@ impl Run {
             .env("SIM_WORKER", worker.to_string())
             .env("SKIP", skipped)
             .env("LOG", "off")
+            .env_remove("RUST_BACKTRACE")
             .stderr(std::process::Stdio::inherit())
             .output()
             .expect("cannot start a process");
@@ -123,7 +124,9 @@ fn root() -> &'static Path {
 fn report_failure(seed: u64, failed: &Run) {
     let commit = Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(root()).output();
     let commit = commit.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
-    let overrides = ["NODES", "WORKLOADS"].iter().filter_map(|name| Some(format!(" {name}={}", settings::text(name)?)));
+    let overrides = ["NODES", "WORKLOADS", "FAULTS", "ACTIONS"]
+        .iter()
+        .filter_map(|name| Some(format!(" {name}={}", settings::text(name)?)));
     let command = format!("make sim SEED={seed}{}", String::from_iter(overrides));
     println!("to replay it at commit {commit}: {command}");
     if settings::number("SHRINK") == Some(0) {

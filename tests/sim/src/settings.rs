@@ -13,6 +13,15 @@ pub fn numbers(name: &str) -> Vec<u64> {
     text(name).iter().flat_map(|list| list.split(',')).map(|value| parse(name, value)).collect()
 }
 
+/// Reads a list of names that are separated by commas. `none` is the empty list.
+pub fn choices<T: Copy + std::fmt::Debug>(name: &str, all: &[T]) -> Option<Vec<T>> {
+    let find = |wanted| {
+        let found = all.iter().find(|choice| format!("{choice:?}") == wanted);
+        *found.unwrap_or_else(|| reject(&format!("{name} has no choice '{wanted}'; its choices are {all:?}")))
+    };
+    Some(text(name)?.split(',').filter(|wanted| *wanted != "none").map(find).collect())
+}
+
 fn parse(name: &str, value: &str) -> u64 {
     value.parse().unwrap_or_else(|_| reject(&format!("{name} must be a whole number, not '{value}'")))
 }

@@ -87,8 +87,8 @@ pub(super) struct QueueRestore<'r> {
     pub(super) retry: RetryLimit<'r>,
     pub(super) output: &'r Output,
     pub(super) backup: &'r Backup,
-    /// The topics for which queue state can be restored. These are the topics being restored under their original
-    /// names, and the topics that already have all of the backup's records.
+    /// The topics for which queue state can be restored. These are the selected topics that keep their original names,
+    /// including those that already have all of the backup's records.
     pub(super) topics: Vec<&'r str>,
     /// The names of the topics that this restore writes to. Clients cannot use these topics until the restore finishes.
     pub(super) closed: Vec<&'r str>,

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::Controller;
 use super::forks::{Comparison, Registration};
 use super::messages::{LeaseCall, LeaseReply, LeaseRevocation};
-use super::renewals::{Answer, LeaseRenewals, MetadataHash};
+use super::renewals::{LeaseRenewals, MetadataHash, VersionReport};
 use crate::quorum::GenerationPacing;
 
 /// The timeout of a request to renew this node's lease (its permission to serve clients).
@@ -141,7 +141,7 @@ impl Controller {
         };
         let differs =
             if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
-        let response = reply.map(|reply| Answer { asked_at: at, version: reply.version });
+        let response = reply.map(|reply| VersionReport { asked_at: at, version: reply.version });
         self.renewals().add(member, response, differs, Instant::now());
     }
 

@@ -21,7 +21,7 @@ pub(super) struct MetadataHash {
 
 /// The metadata version that a member reported, and when the request was sent.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Answer {
+pub(super) struct VersionReport {
     pub(super) asked_at: Instant,
     pub(super) version: u64,
 }
@@ -29,7 +29,7 @@ pub(super) struct Answer {
 #[derive(Debug)]
 struct Member {
     identity: NodeIdentity,
-    answers: VecDeque<Answer>,
+    answers: VecDeque<VersionReport>,
     /// Whether the member's metadata differed from this node's when both were last at the same version.
     differs: bool,
     /// The time from which the member counts as unresponsive: its last reply, or the last time it was known to be
@@ -74,7 +74,13 @@ impl LeaseRenewals {
     /// Records a quorum member's reply to a lease renewal request. `response` is `None` if the member rejected the
     /// request. `differs` tells whether the two nodes' metadata hashes differ, and is `None` if they could not be
     /// compared.
-    pub(super) fn add(&mut self, from: NodeIdentity, response: Option<Answer>, differs: Option<bool>, now: Instant) {
+    pub(super) fn add(
+        &mut self,
+        from: NodeIdentity,
+        response: Option<VersionReport>,
+        differs: Option<bool>,
+        now: Instant,
+    ) {
         let Some(member) = self.members.get_mut(&from.node_id).filter(|member| member.identity == from) else { return };
         member.silent_since = now;
         member.is_unreachable = false;
@@ -160,7 +166,7 @@ mod tests {
             let mut renewals = LeaseRenewals::default();
             renewals.track(&[2, 3, 4, 5].map(node), |_| true, TIME, start);
             for (from, asked_ms, version) in answers.iter().copied() {
-                renewals.add(node(from), Some(Answer { asked_at: at(asked_ms), version }), None, at(1_000));
+                renewals.add(node(from), Some(VersionReport { asked_at: at(asked_ms), version }), None, at(1_000));
             }
 
             let voters: Vec<_> = voters.iter().copied().map(NodeId::new).collect();
@@ -175,7 +181,7 @@ mod tests {
         let mut renewals = LeaseRenewals::default();
         renewals.track(&[node(2)], |_| true, TIME, now);
         for (differs, holds) in [(Some(true), false), (None, false), (Some(false), true), (None, true)] {
-            renewals.add(node(2), Some(Answer { asked_at: now, version: 10 }), differs, now);
+            renewals.add(node(2), Some(VersionReport { asked_at: now, version: 10 }), differs, now);
             assert_eq!(renewals.lease(&[NodeId::new(2)], None, 10, TIME).holds_at(now), holds, "{differs:?}");
         }
     }

@@ -199,7 +199,7 @@ pub enum GroupRecord {
     Target { member: MemberId, value: Option<Assignment> },
     /// A member's current assignment.
     Ownership { member: MemberId, value: Option<Ownership> },
-    /// The state of a classic group, including all its members.
+    /// The state of a group that uses Kafka's classic protocol, including all its members; `None` deletes that state.
     Barrier(Option<Box<Generation>>),
 }
 

@@ -33,7 +33,7 @@ pub struct QueueDefinition {
     pub created_at: Timestamp,
     /// The user whose limit the queue counts against; `None` if the cluster has no accounts.
     pub owner: Option<Principal>,
-    /// The identity whose permissions apply to dead-letter writes and pushes; `None` if the cluster has no accounts.
+    /// The identity whose permissions apply to dead-letter writes and pushes; `None` if authentication is off.
     pub runs_as: Option<RunsAs>,
     /// For each topic, the offsets at which the queue starts to read, chosen when the topic was added to the queue.
     /// Partitions that were created later are read from offset 0.

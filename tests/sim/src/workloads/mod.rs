@@ -15,6 +15,12 @@ pub struct Workload {
     pub run: fn() -> LocalBoxFuture<'static, ()>,
 }
 
+impl std::fmt::Debug for Workload {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
 const ALL: &[Workload] = &[
     Workload { name: "records", run: || Box::pin(records::run(records::Cleanup::Trim)) },
     Workload { name: "retention", run: || Box::pin(records::run(records::Cleanup::Retention)) },
@@ -23,13 +29,6 @@ const ALL: &[Workload] = &[
 
 /// Draws the run's workloads, unless `WORKLOADS` names them.
 pub fn draw() -> Vec<Workload> {
-    let Some(names) = settings::text("WORKLOADS") else {
-        return random::shuffled(ALL).into_iter().take(random::pick(&[1, 2, 3])).copied().collect();
-    };
-    let find = |name| {
-        ALL.iter()
-            .find(|it| it.name == name)
-            .unwrap_or_else(|| settings::reject(&format!("there is no workload '{name}'")))
-    };
-    names.split(',').map(find).copied().collect()
+    let drawn = random::shuffled(ALL).into_iter().take(random::pick(&[1, 2, 3])).copied().collect();
+    settings::choices("WORKLOADS", ALL).unwrap_or(drawn)
 }

@@ -22,7 +22,7 @@ use tidegate_model::queues::{AckType, Outcome, Receipt};
 use tidegate_types::{PartitionIndex, TopicId};
 use tokio::time::Instant;
 
-use super::responses::{Answers, Refused};
+use super::responses::{PartitionResponses, Refused};
 
 const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
@@ -76,7 +76,7 @@ struct AckTarget {
 }
 
 pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Result<Body, WireError> {
-    let mut responses = Answers::default();
+    let mut responses = PartitionResponses::default();
     let batches = read_topics!(request, responses);
     let mut slot = context.connection.share_session.lock().await;
     let epoch = request.share_session_epoch;
@@ -117,7 +117,7 @@ pub(crate) async fn fetch(context: &Context, request: ShareFetchRequest) -> Resu
 }
 
 pub(crate) async fn acknowledge(context: &Context, request: ShareAcknowledgeRequest) -> Result<Body, WireError> {
-    let mut responses = Answers::default();
+    let mut responses = PartitionResponses::default();
     let batches = read_topics!(request, responses);
     let mut slot = context.connection.share_session.lock().await;
     let epoch = request.share_session_epoch;
@@ -178,7 +178,7 @@ fn read_acks(
     context: &Context,
     session: &mut ShareSession,
     batches: &[Batch<'_>],
-    answers: &mut Answers,
+    answers: &mut PartitionResponses,
 ) -> RecordAcks {
     let count = |batch: &Batch<'_>| usize::try_from(batch.last.checked_sub(batch.first)?).ok()?.checked_add(1);
     let is_valid = |batch: &Batch<'_>| {
@@ -230,7 +230,7 @@ async fn settle(
     slot: &mut Option<ShareSession>,
     acks: RecordAcks,
     epoch: i32,
-    answers: &mut Answers,
+    answers: &mut PartitionResponses,
 ) {
     let Some(session) = slot else { return };
     let RecordAcks { mut all, targets } = acks;
@@ -251,7 +251,7 @@ fn note_outcomes(
     session: &mut ShareSession,
     targets: &[AckTarget],
     outcomes: Result<&[Outcome], &Error>,
-    answers: &mut Answers,
+    answers: &mut PartitionResponses,
 ) {
     match outcomes {
         Ok(outcomes) => {
@@ -281,7 +281,7 @@ fn receive_request(
     context: &Context,
     session: &mut ShareSession,
     request: &ShareFetchRequest,
-    answers: &mut Answers,
+    answers: &mut PartitionResponses,
 ) -> Option<ReceiveRequest> {
     let image = context.gateway.metadata().image;
     let mut partitions = BTreeSet::new();
@@ -312,7 +312,12 @@ fn receive_request(
 
 /// Adds the received records to the response, by partition. A redelivered dead letter appears with its original
 /// partition and offset.
-async fn deliver(context: &Context, session: &mut ShareSession, received: Received, responses: &mut Answers) {
+async fn deliver(
+    context: &Context,
+    session: &mut ShareSession,
+    received: Received,
+    responses: &mut PartitionResponses,
+) {
     let image = context.gateway.metadata().image;
     let until = Instant::now() + Duration::from_millis(received.lease_ms.into());
     let mut by_partition = BTreeMap::<_, BTreeMap<i64, &Job>>::new();

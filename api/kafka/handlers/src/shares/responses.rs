@@ -51,17 +51,17 @@ impl Refused {
 
 /// The per-partition results of a response.
 #[derive(Default)]
-pub(super) struct Answers(BTreeMap<PartitionKey, Answer>);
+pub(super) struct PartitionResponses(BTreeMap<PartitionKey, PartitionResponse>);
 
-pub(super) struct Answer(PartitionData);
+pub(super) struct PartitionResponse(PartitionData);
 
-impl Answers {
-    pub(super) fn of(&mut self, at: PartitionKey) -> &mut Answer {
+impl PartitionResponses {
+    pub(super) fn of(&mut self, at: PartitionKey) -> &mut PartitionResponse {
         let Self(all) = self;
         all.entry(at).or_insert_with(|| {
             let leader = LeaderIdAndEpoch::default().with_leader_id(-1).with_leader_epoch(-1);
             let data = PartitionData::default().with_partition_index(at.index).with_current_leader(leader);
-            Answer(data.with_records(Some(Default::default())))
+            PartitionResponse(data.with_records(Some(Default::default())))
         })
     }
 
@@ -73,7 +73,7 @@ impl Answers {
     fn by_topic(self) -> impl Iterator<Item = (uuid::Uuid, Vec<PartitionData>)> {
         let Self(all) = self;
         let mut topics = BTreeMap::<_, Vec<_>>::new();
-        all.into_iter().for_each(|(at, Answer(data))| topics.entry(at.topic_id).or_default().push(data));
+        all.into_iter().for_each(|(at, PartitionResponse(data))| topics.entry(at.topic_id).or_default().push(data));
         topics.into_iter()
     }
 
@@ -116,7 +116,7 @@ fn encode_acknowledged(response: &ShareAcknowledgeResponse, lease_ms: u32, versi
     Ok(body)
 }
 
-impl Answer {
+impl PartitionResponse {
     /// Sets this partition's fetch error.
     pub(super) fn fail(&mut self, code: i16, detail: &impl Display) {
         let Self(data) = self;
