@@ -153,9 +153,9 @@ pub(super) struct RestoreGaps {
 ///
 /// # Errors
 /// 400 `invalid-cursor`, 503 `topic-restoring`.
-pub(crate) fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Result<ResumedCursor, ApiError> {
+pub(crate) async fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Result<ResumedCursor, ApiError> {
     let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| Error::from(InvalidCursor))?;
-    Ok(gateway.read_cursor(&bytes, topic)?)
+    Ok(gateway.read_cursor(&bytes, topic).await?)
 }
 
 impl LiveStart {
@@ -197,7 +197,7 @@ impl LiveStart {
         let mut cursor = None;
         let mut restore_gaps = RestoreGaps::default();
         if let Some(text) = self.cursor {
-            let resumed = read_cursor(gateway, &text, &topic)?;
+            let resumed = read_cursor(gateway, &text, &topic).await?;
             let is_chosen =
                 |gap: &Gap| chosen.as_ref().is_none_or(|chosen| chosen.contains(&gap.partition.partition.get()));
             restore_gaps = RestoreGaps { unsent: resumed.gaps.into_iter().filter(is_chosen).collect(), cursor: text };

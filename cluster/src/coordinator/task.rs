@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tidegate_machines::coordinator::{Answer, CallBatch, StateMachine, batches};
+use tidegate_machines::coordinator::{CallBatch, CallResponse, StateMachine, batches};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::{MetadataImage, VersionedImage};
 use tidegate_model::tasks::spawn;
@@ -56,7 +56,7 @@ struct Queued<M: StateMachine> {
 }
 
 struct Waiter<R> {
-    answer: oneshot::Sender<Result<Answer<R>, Error>>,
+    answer: oneshot::Sender<Result<CallResponse<R>, Error>>,
     /// Set just before the coordinator processes the request.
     is_begun: Arc<AtomicBool>,
 }
@@ -97,11 +97,11 @@ impl<M: StateMachine> CallQueue<M> {
             return Err(if is_begun.load(Ordering::SeqCst) { Error::WriteTimeout } else { Error::LeaderUnavailable });
         };
         match answer? {
-            Answer::Now(reply) => Ok(reply),
-            Answer::Later { reply, at_most, otherwise } => {
+            CallResponse::Now(reply) => Ok(reply),
+            CallResponse::Later { reply, at_most, otherwise } => {
                 Ok(tokio::time::timeout(at_most, reply).await.ok().and_then(Result::ok).unwrap_or(otherwise))
             }
-            Answer::After { mut change, at_most, reply } => {
+            CallResponse::After { mut change, at_most, reply } => {
                 let _ = tokio::time::timeout(at_most, change.changed()).await;
                 Ok(reply)
             }

@@ -364,6 +364,7 @@ impl LogTask {
         offsets.is_abandoned = self.faults.is_stalled() && self.hand_over.refusal(&offsets).is_some();
         // Notify even if these offsets are unchanged, because the log start may have moved.
         let before = self.offsets.send_replace(offsets);
+        offsets.assert_follows(&before);
         if (before.role, before.is_ready(), before.is_complete())
             != (offsets.role, offsets.is_ready(), offsets.is_complete())
         {

@@ -26,7 +26,7 @@ pub enum CallError {
         "expected node {node_id}, but the response came from a different node, or from one whose data directory was \
          replaced"
     )]
-    Stranger { node_id: NodeId },
+    Stranger { node_id: NodeId, found: NodeId },
     #[error("invalid response: {0}")]
     Message(#[from] MessageError),
     #[error("the response body cannot be read: {0}")]
@@ -51,7 +51,7 @@ impl PeerClient {
         let node_id = self.to.node_id;
         let response = self.send(kind, body, timeout).await?;
         if response.from != self.to {
-            return Err(CallError::Stranger { node_id });
+            return Err(CallError::Stranger { node_id, found: response.from.node_id });
         }
         response.result.map_err(|refused| CallError::Refused { node_id, refused })
     }

@@ -1,19 +1,21 @@
 //! The checks that apply to the whole cluster. Each workload checks its own guarantees in addition.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tidegate_cluster::{Gateway, LimitKind, MetadataImage, NodeState, PartitionState, ProduceOptions, Topic};
-use tidegate_storage::io::read_small;
-use tidegate_types::{NodeId, PartitionIndex, StoredBatches};
+use tidegate_storage::io::{Crash, read_small};
+use tidegate_types::{NodeId, Outcome, PartitionIndex, StoredBatches};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use crate::client::{self, Record, live_offsets, new_record};
 use crate::faults::FaultKind;
+use crate::node::Machine;
 use crate::os;
 use crate::world::world;
 
@@ -112,6 +114,23 @@ pub async fn stays_available(kind: FaultKind, faulty: NodeId) {
     join_all((0..world().plan.nodes as u32).map(probe)).await;
 }
 
+/// Checks that a value that was just acknowledged would survive a power failure on `min.insync.replicas` machines.
+pub fn check_synced(partition: &str, value: &[u8]) {
+    let plan = &world().plan;
+    let has_copy = |machine: &&Machine| {
+        let disk = machine.disk().after(Crash::LoseAll);
+        let contains =
+            |path: &PathBuf| memchr::memmem::find(&read_small(&disk.files, path).unwrap().unwrap(), value).is_some();
+        let may_be_destroyed =
+            machine.id == plan.unreliable_node && plan.faults.iter().any(|it| it.kind.destroys_data());
+        may_be_destroyed || [partition, "journal"].iter().any(|directory| disk.paths(directory).iter().any(contains))
+    };
+
+    let needed = plan.nodes.min(2) as usize;
+    let copies = world().machines.iter().filter(has_copy).take(needed).count();
+    assert_eq!(copies, needed, "{partition}: an acknowledged record is synced on too few disks");
+}
+
 /// Waits until `check` passes, and fails the run if that takes longer than [`RECOVERY_MAX`].
 pub async fn eventually(check: impl Fn() -> Result<(), String>) {
     let start = os::now();
@@ -200,19 +219,19 @@ fn first_difference(topic: &Topic, a: &StoredLog, b: &StoredLog) -> Option<u64> 
     };
     let different = (a.start.max(b.start)..a.end.max(b.end)).find(differs);
 
-    // Replicas compact independently, but must agree on the result. The internal topics also have aborted records.
-    let compares_keys = is_compacted && !topic.name.is_internal();
+    // Replicas compact independently, but must agree on the result.
     different.or_else(|| {
         live_offsets(a.records.values())
             .symmetric_difference(&live_offsets(b.records.values()))
             .copied()
-            .find(|_| compares_keys)
+            .find(|_| is_compacted)
     })
 }
 
 fn stored_records(node: NodeId, directory: &str) -> Result<StoredLog, String> {
     let disk = world().machine(node).disk();
     let mut log = StoredLog { start: u64::MAX, end: 0, records: BTreeMap::new() };
+    let mut open_transactions = BTreeMap::<i64, Vec<u64>>::new();
     for path in disk.paths(directory).iter().filter(|path| path.extension().is_some_and(|it| it == "log")) {
         let base_offset = path.file_stem().unwrap().to_str().unwrap().parse().unwrap();
         log.start = log.start.min(base_offset);
@@ -223,7 +242,17 @@ fn stored_records(node: NodeId, directory: &str) -> Result<StoredLog, String> {
         for batch in StoredBatches::new(bytes).map_while(Result::ok) {
             if batch.verify().is_ok() && batch.header.first_offset().get() < log.end + 1_000_000 {
                 log.end = batch.header.last_offset().get() + 1;
-                log.records.extend(client::decode(batch.bytes(), 0).into_iter().map(|record| (record.offset, record)));
+                let records = client::decode(batch.bytes(), 0);
+
+                // Aborted records are left out, because each replica's compaction removes them at a different time.
+                let open = open_transactions.entry(batch.header.producer_id).or_default();
+                match batch.outcome() {
+                    Some(Outcome::Abort) => open.drain(..).for_each(|offset| _ = log.records.remove(&offset)),
+                    Some(Outcome::Commit) => open.clear(),
+                    None if batch.header.is_transactional() => open.extend(records.iter().map(|it| it.offset)),
+                    None => {}
+                }
+                log.records.extend(records.into_iter().map(|record| (record.offset, record)));
             }
         }
     }

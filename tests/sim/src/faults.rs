@@ -26,6 +26,8 @@ pub enum FaultKind {
     PowerCut,
     /// All machines lose power at once, and return at different times.
     PowerCutEverywhere,
+    /// The nodes fail one after another, and return in a random order. One may return with an older copy of its disk.
+    Cascade,
     ClockJump,
     Isolate,
     /// The node can open connections, but cannot accept any.
@@ -72,7 +74,7 @@ impl FaultKind {
     }
 
     pub fn destroys_data(self) -> bool {
-        matches!(self, FlippedBit | LostFiles | OlderCopy | EmptyDisk)
+        matches!(self, FlippedBit | LostFiles | OlderCopy | EmptyDisk | Cascade)
     }
 }
 
@@ -111,6 +113,8 @@ pub async fn run() {
             sleep(fault.pause).await;
             fault.run(number, older_copy).await;
             checks::until_healthy().await;
+        } else if fault.kind == Cascade {
+            fault.run(number, older_copy).await;
         } else {
             overlapping.push(async move {
                 sleep(start).await;
@@ -175,6 +179,7 @@ impl Fault {
                     machine.crash(power_cut(), pick(&[Duration::ZERO, self.duration / 4, self.duration]));
                 }
             }
+            Cascade => cascade(older_copy).await,
             Stop => {
                 if let Some(process) = machine.process() {
                     process.terminate.cancel();
@@ -292,6 +297,32 @@ impl Fault {
         let lost = pick(&[&path, path.parent()?]);
         info!("removing {}", lost.display());
         if lost == path { files.remove_file(lost) } else { files.remove_dir_all(lost) }.ok()
+    }
+}
+
+/// Must not overlap with other faults, because a disk may be copied only while the failed nodes are fenced.
+async fn cascade(older_copy: &Cell<Option<Disk>>) {
+    let unreliable = world().machine(world().plan.unreliable_node);
+    let machines = random::shuffled(&world().machines[..world().plan.nodes as usize]);
+    let mut copy = older_copy.take();
+    for (count, machine) in (1..).zip(&machines) {
+        info!("node {} fails", machine.id);
+        machine.crash(pick(&[Crash::Kill, Crash::LoseAll]), Duration::from_secs(3_600));
+        if count == 1 && random::one_in(2) {
+            sleep(Duration::from_secs(6)).await;
+            copy = Some(unreliable.disk().after(Crash::KeepAll));
+            sleep(Duration::from_secs(3)).await;
+        }
+        sleep(random::millis(..pick(&[100, 4_000]))).await;
+    }
+
+    if let Some(copy) = copy.filter(|_| !random::one_in(4)) {
+        info!("node {} is restored from an older copy", unreliable.id);
+        unreliable.state.lock().disk = copy;
+    }
+    for machine in random::shuffled(machines).into_iter().filter(|machine| machine.is_in_service()) {
+        sleep(random::millis(..pick(&[1_000, 12_000, 12_000]))).await;
+        machine.state.lock().down_until = os::now();
     }
 }
 

@@ -13,6 +13,7 @@ mod os;
 mod plan;
 mod random;
 mod runner;
+mod scenarios;
 mod settings;
 mod trace;
 mod workloads;
@@ -21,6 +22,7 @@ mod world;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use tidegate_storage::io::Crash;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use tracing::info;
@@ -47,13 +49,11 @@ fn main() -> ExitCode {
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let tasks = LocalSet::new();
-    tasks.block_on(&runtime, play());
+    tasks.block_on(&runtime, play(seed));
     trace::finish(seed, 0)
 }
 
-async fn play() {
-    let workloads = workloads::draw();
-    info!("{} nodes, with the workloads {workloads:?}", world().plan.nodes);
+async fn play(seed: u64) {
     for machine in &world().machines {
         spawn_local(machine.supervise());
     }
@@ -61,6 +61,22 @@ async fn play() {
     checks::until_healthy().await;
     finishes("the setup", client::create_topic(checks::PROBE_TOPIC, world().plan.nodes as u32, &[])).await;
 
+    if let Some(scenario) = scenarios::chosen(seed) {
+        info!("playing the scenario {scenario:?}");
+        world().healed.cancel();
+        finishes(scenario.name, (scenario.run)()).await;
+    } else {
+        run_workloads().await;
+    }
+
+    checks::until_healthy().await;
+    checks::eventually(checks::is_idle).await;
+    checks::eventually(checks::replicas_are_equal).await;
+}
+
+async fn run_workloads() {
+    let workloads = workloads::draw();
+    info!("{} nodes, with the workloads {workloads:?}", world().plan.nodes);
     let clients = Vec::from_iter(workloads.iter().map(|workload| spawn_local((workload.run)())));
     let operator = spawn_local(async {
         sleep(Duration::from_secs(4)).await;
@@ -74,6 +90,13 @@ async fn play() {
     finishes("the operator", operator).await;
     checks::until_healthy().await;
 
+    // The workloads must also be able to finish while a minority of the nodes is dead.
+    let dead = (world().plan.nodes > 1 && random::one_in(5)).then(|| world().machine(world().random_node()));
+    if let Some(machine) = dead {
+        info!("node {} stays down until the workloads have finished", machine.id);
+        machine.crash(Crash::Kill, Duration::MAX);
+    }
+
     // Requests that the network has delayed arrive within this time.
     sleep(Duration::from_secs(2)).await;
     world().finishing.cancel();
@@ -81,8 +104,9 @@ async fn play() {
         finishes(workload.name, client).await;
     }
 
-    checks::eventually(checks::is_idle).await;
-    checks::eventually(checks::replicas_are_equal).await;
+    if let Some(machine) = dead {
+        machine.state.lock().down_until = os::now();
+    }
 }
 
 async fn finishes(name: &str, task: impl Future) {

@@ -33,7 +33,7 @@ pub struct Plan {
 impl Plan {
     pub fn draw() -> Self {
         let nodes = pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5]);
-        let nodes = settings::number("NODES").unwrap_or(nodes);
+        let nodes = if is_scenario() { 3 } else { settings::number("NODES").unwrap_or(nodes) };
         let voters = if nodes == 5 { pick(&[3, 5]) } else { nodes };
         let chosen = settings::choices("FAULTS", FaultKind::ALL);
         let is_one_at_a_time = nodes > 1 && one_in(4) && chosen.iter().flatten().all(|kind| kind.applies(nodes, true));
@@ -42,7 +42,11 @@ impl Plan {
         let mut kinds = random::shuffled(applicable.filter(|kind| chosen.as_ref().is_none_or(|it| it.contains(kind))));
         kinds.truncate(pick(&[2, 3, 5, 8, 99]));
         let count = if is_one_at_a_time { 4 } else { pick(&[6, 12, 20]) };
-        let pause_max_ms = pick(&[2_000, 5_000, 8_000]);
+        let pause_max_ms = if one_in(100) { 60_000 } else { pick(&[2_000, 5_000, 8_000]) };
+        let has_cascade = nodes > 1 && !is_one_at_a_time && chosen.is_none() && one_in(5);
+        let drawn = (0..count).filter(|_| !kinds.is_empty()).map(|_| pick(&kinds));
+        let planned = has_cascade.then_some(FaultKind::Cascade).into_iter().chain(drawn);
+        let faults = planned.map(|kind| Fault::draw(kind, nodes, pause_max_ms)).collect();
 
         Self {
             nodes,
@@ -52,10 +56,7 @@ impl Plan {
             is_one_at_a_time,
             has_client_faults: one_in(2),
             unreliable_node: NodeId::new(random::number(1..=nodes)),
-            faults: (0..count)
-                .filter(|_| !kinds.is_empty())
-                .map(|_| Fault::draw(pick(&kinds), nodes, pause_max_ms))
-                .collect(),
+            faults,
             broker: draw_broker_config(voters),
         }
     }
@@ -74,12 +75,16 @@ impl Plan {
     }
 }
 
+fn is_scenario() -> bool {
+    settings::text("SCENARIO").is_some()
+}
+
 fn draw_broker_config(voters: u64) -> BrokerConfig {
     let limits = Limits {
         body_bytes: 256 << 10,
         in_flight_bytes: pick(&[2 << 20, 256 << 20]),
         partition_in_flight_bytes: pick(&[256 << 10, 64 << 20]),
-        partition_in_flight_requests: pick(&[4, 1_000]),
+        partition_in_flight_requests: if is_scenario() { 4 } else { pick(&[4, 1_000]) },
         replication_bytes: pick(&[3 << 10, 96 << 10, 96 << 20]),
         ..Limits::default()
     };

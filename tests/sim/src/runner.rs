@@ -124,7 +124,7 @@ fn root() -> &'static Path {
 fn report_failure(seed: u64, failed: &Run) {
     let commit = Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(root()).output();
     let commit = commit.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
-    let overrides = ["NODES", "WORKLOADS", "FAULTS", "ACTIONS"]
+    let overrides = ["NODES", "WORKLOADS", "FAULTS", "ACTIONS", "SCENARIO"]
         .iter()
         .filter_map(|name| Some(format!(" {name}={}", settings::text(name)?)));
     let command = format!("make sim SEED={seed}{}", String::from_iter(overrides));

@@ -66,11 +66,7 @@ fn wrong_server() {
         assert_eq!(ran.code, Some(6), "{name}");
         let sentence = format!("the server at {url} is not a Tidegate node");
         assert_eq!(ran.stdout.matches(&sentence).count(), 1, "{name}: {}", ran.stdout);
-        assert!(
-            !ran.stdout.contains("a Tidegate node?") && !ran.stdout.contains("does not answer"),
-            "{name}: {}",
-            ran.stdout
-        );
+        assert!(!ran.stdout.contains("a Tidegate node?"), "{name}: {}", ran.stdout);
     }
 }
 

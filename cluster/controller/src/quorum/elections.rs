@@ -27,7 +27,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::error::Fatal;
 use openraft::raft::VoteRequest;
 use openraft::{LogId, Membership, Raft, RaftMetrics, ServerState, Vote};
-use tidegate_cluster::peer::client::PeerClient;
+use tidegate_cluster::peer::client::{CallError, PeerClient};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
 use tidegate_model::metadata::image::{Node, NodeState, VersionedImage};
 use tidegate_types::NodeId;
@@ -190,7 +190,7 @@ impl Elections {
         }
         if !is_answered && now >= timers.trial_until {
             contacts.set_muted(true);
-            if !self.ask_voters(membership, async |voter| self.pre_vote(&voter).await.is_some()).await {
+            if !self.ask_voters(membership, async |voter| self.pre_vote(&voter).await.is_ok()).await {
                 timers.next_heartbeat = Instant::now() + self.timings.heartbeat;
                 return timers.next_heartbeat;
             }
@@ -262,8 +262,9 @@ impl Elections {
         }
 
         let me = self.network.me;
-        let mut replies =
-            self.call_voters(membership, async |voter| Some(self.weigh(voter.to, self.pre_vote(&voter).await?)));
+        let mut replies = self.call_voters(membership, async |voter| {
+            self.pre_vote(&voter).await.map(|reply| self.weigh(voter.to, reply))
+        });
         let mut votes = PreVotes::of(membership.get_joint_config().clone());
         loop {
             // Read this node's store generation again after each reply, because it may have advanced since the request
@@ -273,7 +274,10 @@ impl Elections {
                 return true;
             }
             let Some((voter, vote)) = replies.next().await else { break };
-            votes.add(voter, vote);
+            if matches!(vote, Err(CallError::Stranger { found, .. }) if found.get() == voter) {
+                votes.replaced.insert(voter);
+            }
+            votes.add(voter, vote.ok());
         }
 
         let may = is_majority(membership, &votes.after_all_replies(self.timings.start_grace()));
@@ -364,9 +368,9 @@ impl Elections {
         true
     }
 
-    async fn pre_vote(&self, voter: &PeerClient) -> Option<PreVoteReply> {
+    async fn pre_vote(&self, voter: &PeerClient) -> Result<PreVoteReply, CallError> {
         let call = PreVoteCall { last: self.last_entry().map(LogIdRecord::from) };
-        voter.call_json(Kind::RaftPreVote, &call, self.timings.vote_call).await.ok()
+        voter.call_json(Kind::RaftPreVote, &call, self.timings.vote_call).await
     }
 
     fn weigh(&self, voter: NodeIdentity, reply: PreVoteReply) -> PreVote {

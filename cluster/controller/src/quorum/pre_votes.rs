@@ -77,11 +77,13 @@ pub(super) struct PreVotes {
     /// The set of voters or, during a membership change, both the old and the new set.
     configs: Vec<BTreeSet<u64>>,
     replies: BTreeMap<u64, Option<PreVote>>,
+    /// The voters whose node has responded with a different metadata store, as it does after losing its disk.
+    pub(super) replaced: BTreeSet<u64>,
 }
 
 impl PreVotes {
     pub(super) fn of(configs: Vec<BTreeSet<u64>>) -> Self {
-        Self { configs, replies: BTreeMap::new() }
+        Self { configs, replies: BTreeMap::new(), replaced: BTreeSet::new() }
     }
 
     pub(super) fn add(&mut self, voter: u64, vote: Option<PreVote>) {
@@ -161,6 +163,11 @@ impl PreVotes {
         let missing = self.missing();
         let fenced = &latest.offline - &latest.registered;
         let away = if missing.is_subset(&fenced) { &fenced } else { &latest.offline };
+
+        // Waiting is useless if the missing voters have lost their stores, because they can no longer confirm anything.
+        if !missing.is_empty() && missing.is_subset(&self.replaced) {
+            return false;
+        }
 
         let own = self.select(|other| other.store_id == vote.store_id);
         let others = self.select(|other| other.store_id != vote.store_id);

@@ -80,7 +80,11 @@ pub trait StateMachine: Default + Send + Sync + 'static {
 
     /// Handles one request to the coordinator, and adds the resulting log records to `batch`. The reply or error is
     /// sent only after all of the batch's records have been written and acknowledged.
-    fn answer(&mut self, call: Self::Call, batch: &mut CallBatch<Self::Record>) -> Result<Answer<Self::Reply>, Error>;
+    fn answer(
+        &mut self,
+        call: Self::Call,
+        batch: &mut CallBatch<Self::Record>,
+    ) -> Result<CallResponse<Self::Reply>, Error>;
 
     /// Returns the follow-up work that the latest requests have caused, such as sending transaction markers. The work
     /// starts once their log records are acknowledged, and is cancelled if the coordinator stops.
@@ -162,7 +166,7 @@ impl<R> CallBatch<R> {
 /// A coordinator's reply to a request, and when to send it. No reply is sent before the state changes made so far have
 /// been written to the log and acknowledged.
 #[derive(Debug)]
-pub enum Answer<R> {
+pub enum CallResponse<R> {
     Now(R),
     /// A long poll. The reply is sent when `change` is notified or closed, or after `at_most`.
     After {

@@ -16,7 +16,7 @@ mod producers;
 mod state_limit;
 pub mod wire;
 
-pub use self::machine::{Answer, BatchKind, CallBatch, InternalTopic, StateMachine};
+pub use self::machine::{BatchKind, CallBatch, CallResponse, InternalTopic, StateMachine};
 pub use self::message::Message;
 pub use self::producers::Producers;
 pub use self::state_limit::StateLimit;

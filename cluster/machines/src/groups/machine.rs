@@ -11,7 +11,7 @@ use super::all_groups::{CallBatch, GroupCoordinator};
 use super::calls::{GroupCall, GroupReply};
 use super::log_record::{self, GroupRecord, LogEntry};
 use crate::coordinator::wire::WireError;
-use crate::coordinator::{Answer, BatchKind, InternalTopic, Producers, StateMachine};
+use crate::coordinator::{BatchKind, CallResponse, InternalTopic, Producers, StateMachine};
 use crate::json_messages;
 
 /// The topic with the state of all groups.
@@ -112,13 +112,13 @@ impl StateMachine for GroupCoordinator {
         self.groups.is_empty()
     }
 
-    fn answer(&mut self, call: GroupCall, batch: &mut CallBatch) -> Result<Answer<GroupReply>, Error> {
+    fn answer(&mut self, call: GroupCall, batch: &mut CallBatch) -> Result<CallResponse<GroupReply>, Error> {
         if let GroupCall::News { group, member, call, wait } = &call
             && let Some(change) = self.news(group.clone(), member.clone(), *call)
         {
-            return Ok(Answer::After { change, at_most: *wait, reply: GroupReply::Done });
+            return Ok(CallResponse::After { change, at_most: *wait, reply: GroupReply::Done });
         }
-        self.decide(batch, call).map(Answer::Now)
+        self.decide(batch, call).map(CallResponse::Now)
     }
 
     /// Sends the replies to waiting `JoinGroup` and `SyncGroup` requests. Always returns an empty list, because a group

@@ -118,7 +118,15 @@ impl Rules<'_> {
             None => partition.leader = partition.leader.filter(|leader| partition.in_sync.contains(leader)),
         }
         self.prune_election_state(partition);
+        self.assert_invariants(partition);
         elected.map(|(_, kind)| kind)
+    }
+
+    fn assert_invariants(&self, PartitionState { leader, replicas, in_sync, eligible, .. }: &PartitionState) {
+        assert!(leader.is_none_or(|leader| in_sync.contains(&leader)), "the leader is in sync");
+        assert!(in_sync.iter().chain(eligible).all(|node| replicas.contains(node)), "only replicas can be elected");
+        assert!(in_sync.iter().all(|node| !eligible.contains(node)), "an eligible replica is not in sync");
+        assert!(in_sync.iter().all(|node| self.state(*node) != NodeState::Fenced), "a fenced node is not in sync");
     }
 
     /// Records the leader's confirmation that all in-sync replicas have reached `log_end`. If the ISR has the minimum

@@ -27,7 +27,7 @@ use super::log::LogRecord;
 use super::members::Members;
 use super::snapshots::Snapshots;
 use super::sources::{Source, Sources};
-use crate::coordinator::{Answer, CallBatch};
+use crate::coordinator::{CallBatch, CallResponse};
 
 /// The maximum number of receive requests that wait on one queue.
 const WORKERS_MAX: usize = 10_000;
@@ -161,7 +161,7 @@ impl HostedQueue {
 
     /// Handles a request to this queue. Transactional acknowledgements ([`QueueCall::Lock`]) must not be passed here,
     /// because the coordinator handles them itself.
-    pub(super) fn answer(&mut self, call: QueueCall, image: &MetadataImage) -> Result<Answer<Reply>, Error> {
+    pub(super) fn answer(&mut self, call: QueueCall, image: &MetadataImage) -> Result<CallResponse<Reply>, Error> {
         let reply = match call {
             QueueCall::Work { settlements, acquire } => return self.work(&settlements, acquire),
             QueueCall::Scan { generation, results, paused, wait } => {
@@ -173,7 +173,7 @@ impl HostedQueue {
                 let Some(dead_letter_batch) = self.dead_letter_batch(from) else {
                     let (sender, reply) = oneshot::channel();
                     self.dead_letter_writer = Some(sender);
-                    return Ok(Answer::Later {
+                    return Ok(CallResponse::Later {
                         reply,
                         at_most: wait,
                         otherwise: Reply::DeadLetter(DeadLetterBatch::default()),
@@ -220,7 +220,7 @@ impl HostedQueue {
             }
             QueueCall::Lock { .. } => return Err(Error::Internal("Lock was sent to the wrong handler".to_owned())),
         };
-        Ok(Answer::Now(reply))
+        Ok(CallResponse::Now(reply))
     }
 
     /// Checks that the receipts (ids of deliveries) refer to leases that this coordinator knows.
@@ -233,7 +233,11 @@ impl HostedQueue {
         if are_known { Ok(()) } else { Err(Error::LeaderUnavailable) }
     }
 
-    fn work(&mut self, settlements: &[Settlement], acquire: Option<AcquireRequest>) -> Result<Answer<Reply>, Error> {
+    fn work(
+        &mut self,
+        settlements: &[Settlement],
+        acquire: Option<AcquireRequest>,
+    ) -> Result<CallResponse<Reply>, Error> {
         self.check_receipts(settlements.iter().map(|it| it.receipt))?;
         if acquire.is_some() && self.workers.len() >= WORKERS_MAX {
             self.workers.retain(|worker| !worker.sender.is_closed());
@@ -245,16 +249,16 @@ impl HostedQueue {
         let settle = |it: &Settlement| self.queue.settle(it.receipt, it.ack_type, it.error.as_deref());
         let outcomes = Vec::from_iter(settlements.iter().map(settle));
         let otherwise = Reply::Work(WorkReply { outcomes: outcomes.clone(), ..WorkReply::default() });
-        let Some(acquire) = acquire else { return Ok(Answer::Now(otherwise)) };
+        let Some(acquire) = acquire else { return Ok(CallResponse::Now(otherwise)) };
 
         let (sender, reply) = oneshot::channel();
         let wait = acquire.wait;
         match self.lease(Worker { sender, acquire, outcomes }) {
-            None => Ok(Answer::Later { reply, at_most: READY_WAIT, otherwise }),
-            Some(_) if wait.is_zero() => Ok(Answer::Now(otherwise)),
+            None => Ok(CallResponse::Later { reply, at_most: READY_WAIT, otherwise }),
+            Some(_) if wait.is_zero() => Ok(CallResponse::Now(otherwise)),
             Some(worker) => {
                 self.workers.push_back(worker);
-                Ok(Answer::Later { reply, at_most: wait, otherwise })
+                Ok(CallResponse::Later { reply, at_most: wait, otherwise })
             }
         }
     }
@@ -302,14 +306,14 @@ impl HostedQueue {
         results: ScanResults,
         paused: Vec<SourceIndex>,
         wait: Duration,
-    ) -> Answer<Reply> {
+    ) -> CallResponse<Reply> {
         if generation != Some(self.generation) {
-            return Answer::Now(Reply::Scan(Some(self.plan())));
+            return CallResponse::Now(Reply::Scan(Some(self.plan())));
         }
         if results.is_empty() {
             let (sender, reply) = oneshot::channel();
             self.scanner = Some(Scanner { sender, generation: self.generation, paused });
-            return Answer::Later { reply, at_most: wait, otherwise: Reply::Scan(None) };
+            return CallResponse::Later { reply, at_most: wait, otherwise: Reply::Scan(None) };
         }
 
         let changed = BTreeSet::from_iter(results.sources().chain(paused));
@@ -327,7 +331,7 @@ impl HostedQueue {
 
         // The work for one record must not grow with the number of partitions.
         let plan = if self.queue.has_room() { self.plan_of(changed, true) } else { self.plan() };
-        Answer::Now(Reply::Scan(Some(plan)))
+        CallResponse::Now(Reply::Scan(Some(plan)))
     }
 
     /// Lists the offsets to read next in the queue's partitions. A paused queue reads nothing.

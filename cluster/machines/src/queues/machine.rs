@@ -21,7 +21,7 @@ use super::hosted::HostedQueue;
 use super::log::{self, Checkpoints, LogRecord, Replay};
 use super::query_limiter::QueryLimiter;
 use crate::coordinator::wire::WireError;
-use crate::coordinator::{Answer, BatchKind, InternalTopic, Producers, StateMachine};
+use crate::coordinator::{BatchKind, CallResponse, InternalTopic, Producers, StateMachine};
 use crate::json_messages;
 
 /// The topic with the state of all queues.
@@ -166,19 +166,19 @@ impl StateMachine for QueueCoordinator {
         self.queues.is_empty()
     }
 
-    fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<Answer<Reply>, Error> {
+    fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<CallResponse<Reply>, Error> {
         match call {
             Call::Queue { id, call } => self.answer_queue(id, *call, batch),
             Call::Summaries => {
                 let broken = self.broken.iter().map(|(id, error)| summary_of_broken(*id, *error));
-                Ok(Answer::Now(Reply::Summaries(
+                Ok(CallResponse::Now(Reply::Summaries(
                     self.queues.values().map(HostedQueue::summary).chain(broken).collect(),
                 )))
             }
             Call::EndTransaction { marker } => {
-                Ok(Answer::Now(Reply::TransactionEnded(self.end_transaction(marker, batch))))
+                Ok(CallResponse::Now(Reply::TransactionEnded(self.end_transaction(marker, batch))))
             }
-            Call::Trimmed => Ok(Answer::Now(Reply::Done)),
+            Call::Trimmed => Ok(CallResponse::Now(Reply::Done)),
         }
     }
 
@@ -274,9 +274,14 @@ impl QueueCoordinator {
         Ok(hosted)
     }
 
-    fn answer_queue(&mut self, id: QueueId, call: QueueCall, batch: &mut CallBatch) -> Result<Answer<Reply>, Error> {
+    fn answer_queue(
+        &mut self,
+        id: QueueId,
+        call: QueueCall,
+        batch: &mut CallBatch,
+    ) -> Result<CallResponse<Reply>, Error> {
         if let QueueCall::Lock { producer, number, receipts } = &call {
-            return self.lock(id, (*producer, *number), receipts, batch).map(|()| Answer::Now(Reply::Done));
+            return self.lock(id, (*producer, *number), receipts, batch).map(|()| CallResponse::Now(Reply::Done));
         }
         self.query_limiter.admit(self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call)), batch.now)?;
         let image = Arc::clone(&self.image);

@@ -15,7 +15,7 @@ use super::calls::{Call, Reply};
 use super::decisions::{CallBatch, Decision, PendingMarkers, Transactions};
 use super::log_record::LogRecord;
 use crate::coordinator::wire::WireError;
-use crate::coordinator::{Answer, InternalTopic, StateMachine};
+use crate::coordinator::{CallResponse, InternalTopic, StateMachine};
 use crate::json_messages;
 
 /// The topic with the state of all transactions.
@@ -92,7 +92,7 @@ impl StateMachine for TransactionCoordinator {
         self.transactions.refresh(&image, batch);
     }
 
-    fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<Answer<Reply>, Error> {
+    fn answer(&mut self, call: Call, batch: &mut CallBatch) -> Result<CallResponse<Reply>, Error> {
         let decision = self.transactions.answer(call, batch);
         for woken in self.transactions.woken.drain(..) {
             for Waiter { sender, reply } in self.waiting.remove(&woken.name).unwrap_or_default() {
@@ -101,12 +101,12 @@ impl StateMachine for TransactionCoordinator {
         }
 
         let Decision { reply, waits_for } = decision?;
-        let Some(name) = waits_for else { return Ok(Answer::Now(reply)) };
+        let Some(name) = waits_for else { return Ok(CallResponse::Now(reply)) };
         let (sender, later) = oneshot::channel();
         let waiters = self.waiting.entry(name).or_default();
         waiters.retain(|waiter| !waiter.sender.is_closed());
         waiters.push(Waiter { sender, reply: reply.clone() });
-        Ok(Answer::Later { reply: later, at_most: REPLY_WAIT, otherwise: reply })
+        Ok(CallResponse::Later { reply: later, at_most: REPLY_WAIT, otherwise: reply })
     }
 
     fn take_effects(&mut self) -> Vec<PendingMarkers> {

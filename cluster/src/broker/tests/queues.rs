@@ -1,6 +1,6 @@
 //! Tests queues across power failures and together with retention.
 
-use tidegate_machines::coordinator::{Answer, CallBatch, StateMachine as _};
+use tidegate_machines::coordinator::{CallBatch, CallResponse, StateMachine as _};
 use tidegate_machines::queues::QueueCoordinator;
 use tidegate_machines::queues::calls::{AcquireRequest, Call, QueueCall, Reply, ScanResults};
 use tidegate_model::queues::{AckType, DeadLetterChoice, End, Outcome, Priority, Scan, ScannedRecord, SourceIndex};
@@ -224,7 +224,9 @@ impl Machine {
             let results = ScanResults { scans, ..ScanResults::default() };
             QueueCall::Scan { generation, results, paused: Vec::new(), wait: Duration::ZERO }
         };
-        let Ok(Answer::Now(Reply::Scan(Some(plan)))) = own.call(scan(None, Vec::new())) else { panic!("no plan") };
+        let Ok(CallResponse::Now(Reply::Scan(Some(plan)))) = own.call(scan(None, Vec::new())) else {
+            panic!("no plan")
+        };
         let offsets = offset(0)..offset(records);
         let all = Scan {
             source: SourceIndex(0),
@@ -237,7 +239,7 @@ impl Machine {
     }
 
     /// Runs a batch of one call, as if other calls were still waiting.
-    fn call(&mut self, call: QueueCall) -> Result<Answer<Reply>, Error> {
+    fn call(&mut self, call: QueueCall) -> Result<CallResponse<Reply>, Error> {
         let answer = self.machine.answer(Call::Queue { id: self.id, call: Box::new(call) }, &mut self.batch);
         self.machine.finish(&mut self.batch);
         self.machine.take_effects();
@@ -245,7 +247,7 @@ impl Machine {
     }
 
     /// Asks for a record with a lease of 100 ms.
-    fn acquire(&mut self, request: u128) -> Answer<Reply> {
+    fn acquire(&mut self, request: u128) -> CallResponse<Reply> {
         let acquire = AcquireRequest {
             credential: None,
             holder: "w".into(),
@@ -261,7 +263,7 @@ impl Machine {
     }
 
     fn leased(&mut self) -> usize {
-        let Ok(Answer::Now(Reply::Describe(description))) = self.call(QueueCall::Describe) else {
+        let Ok(CallResponse::Now(Reply::Describe(description))) = self.call(QueueCall::Describe) else {
             panic!("no figures")
         };
         description.summary.counts.leased
@@ -295,7 +297,7 @@ async fn queries_of_a_large_queue_leave_time_for_workers() {
 async fn a_waiting_worker_is_woken() {
     let mut own = Machine::with(1).await;
     let _leased = own.acquire(1);
-    let Answer::Later { mut reply, .. } = own.acquire(2) else { panic!("the worker does not wait") };
+    let CallResponse::Later { mut reply, .. } = own.acquire(2) else { panic!("the worker does not wait") };
 
     let start = own.batch.now;
     let wall = own.batch.wall;
@@ -318,7 +320,7 @@ async fn the_reply_to_a_scan_leaves_out_the_other_sources() {
     let mut machine = Machine::with(1).await;
     let mut plan_after = |generation, results| {
         let call = QueueCall::Scan { generation, results, paused: Vec::new(), wait: Duration::ZERO };
-        let Ok(Answer::Now(Reply::Scan(Some(plan)))) = machine.call(call) else { panic!("no plan") };
+        let Ok(CallResponse::Now(Reply::Scan(Some(plan)))) = machine.call(call) else { panic!("no plan") };
         plan
     };
 

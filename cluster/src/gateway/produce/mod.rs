@@ -33,7 +33,7 @@ use self::error::ProduceError;
 use self::options::{KeyRouting, ProduceOptions, key_scope};
 use self::part::Part;
 use self::partitioner::Partitioner;
-use self::pending::{FirstAttempt, PendingProduce, State};
+use self::pending::{LeaderCheck, PendingProduce, State};
 use self::request_identity::{RequestIdentity, RequestProducer};
 use self::response::RecordPlacement;
 use self::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit_error};
@@ -282,7 +282,8 @@ impl<'g> Produce<'g> {
         }
         let next_sequence = self.next_sequence(producer);
         let is_keyed = self.options.identity.is_key();
-        let first_attempt = self.options.expected_offset.and_then(|_| self.first_attempt(&sequences));
+        let depends_on_log = next_sequence.is_some() || self.options.expected_offset.is_some();
+        let leader_check = if depends_on_log { self.leader_check(&sequences) } else { None };
         let now = broker.clock().moment().wall;
         // With `acks=none` the request ends before its records are written, and the client may send the next one.
         let is_awaited = self.options.acks != Acks::None;
@@ -314,18 +315,16 @@ impl<'g> Produce<'g> {
             records: self.records,
             next_sequence,
             is_keyed,
-            first_attempt,
+            leader_check,
         })
     }
 
-    /// Returns the partition and producer sequences with which to look up an earlier attempt of this request. The
-    /// lookup runs if the request's `expected_offset` check fails.
-    ///
-    /// Returns `None` in a single-node cluster, and for a request that names no partition or is not idempotent.
-    fn first_attempt(&self, sequences: &[BatchSequences]) -> Option<Box<FirstAttempt>> {
-        let broker = Some(self.gateway.broker.clone()).filter(|broker| !broker.leaders().is_alone())?;
-        let sequences = sequences.first().filter(|sequences| !sequences.is_empty())?.clone();
-        Some(Box::new(FirstAttempt { broker, of: PartitionRef::new(&self.topic, self.options.partition?), sequences }))
+    /// Prepares the check for a rejection by a replaced leader. `None` in a single-node cluster.
+    fn leader_check(&self, sequences: &[BatchSequences]) -> Option<Box<LeaderCheck>> {
+        let broker = Some(&self.gateway.broker).filter(|broker| !broker.leaders().is_alone())?.clone();
+        let sequences =
+            sequences.first().filter(|it| !it.is_empty() && self.options.expected_offset.is_some()).cloned();
+        Some(Box::new(LeaderCheck { broker, topic: Arc::clone(&self.topic), sequences }))
     }
 
     /// Returns the validated records without writing them.
@@ -406,7 +405,7 @@ impl<'g> Produce<'g> {
             records: self.records,
             next_sequence,
             is_keyed,
-            first_attempt: None,
+            leader_check: None,
         })
     }
 

@@ -2,11 +2,13 @@
 //! retry, being looked up.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::log_state::PartitionRef;
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::PartitionIndex;
 use tokio::time::{Instant, timeout_at};
 
@@ -25,30 +27,49 @@ pub struct PendingProduce {
     pub(super) records: Vec<RecordPlacement>,
     pub(super) next_sequence: Option<i32>,
     pub(super) is_keyed: bool,
-    pub(super) first_attempt: Option<Box<FirstAttempt>>,
+    pub(super) leader_check: Option<Box<LeaderCheck>>,
 }
 
-/// The partition and producer sequences with which to look up an earlier attempt of a produce with `expected_offset`. A
-/// successful attempt moves the log end, so without this lookup its retry could be reported as a conflict.
+/// Keeps a leader that has been replaced from rejecting a valid request. Such a leader lacks its successor's records,
+/// so it can see a sequence gap or a failed `expected_offset` where there is none, and clients do not retry those.
 #[derive(Debug)]
-pub(super) struct FirstAttempt {
+pub(super) struct LeaderCheck {
     pub(super) broker: Broker,
-    pub(super) of: PartitionRef,
-    pub(super) sequences: BatchSequences,
+    /// The topic, with its leader epochs, from before the request was submitted.
+    pub(super) topic: Arc<Topic>,
+    /// The producer sequences of an idempotent request with `expected_offset`. An earlier attempt that was written has
+    /// made the condition false, so that attempt is looked up at the current leader.
+    pub(super) sequences: Option<BatchSequences>,
 }
 
-impl FirstAttempt {
-    /// If the `expected_offset` check failed but the current leader has an earlier attempt of this request, returns
-    /// that attempt's result instead. The failure may have come from a deposed leader that never saw the attempt.
-    async fn settle(self, results: PartitionResults, deadline: Instant) -> Result<PartitionResults, Error> {
-        if !matches!(results[..], [(_, Err(Error::Transaction(TransactionError::ConditionFailed { .. })))]) {
+impl LeaderCheck {
+    /// Returns the results unchanged, or an earlier attempt's result, or a retryable error if the leader has changed.
+    async fn verify(self, results: PartitionResults, deadline: Instant) -> Result<PartitionResults, Error> {
+        let [(partition, Err(error))] = &results[..] else { return Ok(results) };
+        let is_ahead_of_log = match error {
+            Error::SequenceGap { .. } => true,
+            Error::OffsetMismatch { expected, end }
+            | Error::Transaction(TransactionError::ConditionFailed { expected, records_end: end }) => expected > end,
+            _ => return Ok(results),
+        };
+        if !is_ahead_of_log && self.sequences.is_none() {
             return Ok(results);
         }
         if !matches!(timeout_at(deadline, self.broker.quorum().barrier()).await, Ok(Ok(_))) {
             return Err(Error::LeaderUnavailable);
         }
-        let found = search(&self.broker, vec![(self.of, self.sequences)], deadline).await;
-        Ok(if matches!(found[..], [(_, Err(Error::NotWritten))]) { results } else { found })
+
+        let of = PartitionRef::new(&self.topic, *partition);
+        if let Some(sequences) = self.sequences.filter(|_| matches!(error, Error::Transaction(_))) {
+            let found = search(&self.broker, vec![(of.clone(), sequences)], deadline).await;
+            if !matches!(found[..], [(_, Err(Error::NotWritten))]) {
+                return Ok(found);
+            }
+        }
+
+        let epoch_before = self.topic.partition(*partition).map(|state| state.leader_epoch);
+        let has_changed = epoch_before != Some(self.broker.leaders().of(&of)?.epoch);
+        if is_ahead_of_log && has_changed { Err(Error::LeaderUnavailable) } else { Ok(results) }
     }
 }
 
@@ -107,8 +128,8 @@ impl PendingProduce {
                     let is_moved = matches!(result, Err(Error::NotLeader { .. }));
                     results.push((partition, if is_moved { Err(Error::LeaderUnavailable) } else { result }));
                 }
-                match self.first_attempt {
-                    Some(first_attempt) => Box::pin(first_attempt.settle(results, deadline)).await?,
+                match self.leader_check.filter(|_| matches!(results[..], [(_, Err(_))])) {
+                    Some(check) => Box::pin(check.verify(results, deadline)).await?,
                     None => results,
                 }
             }

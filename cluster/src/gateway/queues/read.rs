@@ -188,7 +188,17 @@ impl Gateway {
         if let known @ Some(_) = self.broker.chunks().get(log.version(), offset) {
             return Ok(known);
         }
-        let Some((batches, next)) = log.read(offset, max_bytes, self.limit(LimitKind::QueueReads)).await? else {
+
+        // A queue gives up on a damaged record. It must wait instead while another replica may have an intact copy.
+        let has_other_replica = || {
+            let topic = self.broker.topic(log.id().topic.as_str());
+            topic.is_ok_and(|topic| topic.partition(log.id().partition).is_some_and(|state| state.replicas.len() > 1))
+        };
+        let found = match log.read(offset, max_bytes, self.limit(LimitKind::QueueReads)).await {
+            Err(error) if error.is_damage() && has_other_replica() => return Err(Error::LeaderUnavailable),
+            found => found?,
+        };
+        let Some((batches, next)) = found else {
             return Ok(None);
         };
         if next <= offset {

@@ -20,10 +20,20 @@ impl Gateway {
     /// Decodes a cursor, the token with which a client resumes reading a topic.
     ///
     /// # Errors
-    /// [`Error::Cursor`]; [`Error::TopicRestoring`], because the cursor may be valid after the restore.
-    pub fn read_cursor(&self, bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, Error> {
+    /// [`Error::Cursor`]; [`Error::TopicRestoring`], because the cursor may be valid after the restore;
+    /// [`Error::LeaderUnavailable`] if the cursor may have a partition that was added after `topic` was looked up.
+    pub async fn read_cursor(&self, bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, Error> {
         check_restored(topic)?;
-        Ok(TopicCursor::resume(bytes, topic)?)
+        let resumed = TopicCursor::resume(bytes, topic)?;
+
+        // A reader would drop the position of an unknown partition, and later read that partition from its start.
+        if resumed.cursor.positions.iter().any(|at| topic.partition(at.partition).is_none()) {
+            let is_confirmed = Box::pin(self.broker.logs().confirm_metadata()).await;
+            if !is_confirmed || self.broker.topic(topic.name.as_str())?.partition_count() > topic.partition_count() {
+                return Err(Error::LeaderUnavailable);
+            }
+        }
+        Ok(resumed)
     }
 
     /// Opens a partition's log, on whichever node leads it. Waits for a partition that has just been created. The

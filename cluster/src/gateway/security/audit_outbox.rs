@@ -102,7 +102,11 @@ impl Gateway {
         let mut bytes = 0;
         let mut through = 0;
         for waiting in image.audit_outbox.waiting(kind).take(ROUND_EVENTS) {
-            appends.push(self.submit_events(topic, kind, &[&waiting.event.json], &waiting.event.id.to_string())?);
+            match self.submit_events(topic, kind, &[&waiting.event.json], &waiting.event.id.to_string()) {
+                // The round's own appends can fill the partition's queue, so the remaining events wait for the next.
+                Err(_) if !appends.is_empty() => break,
+                submitted => appends.push(submitted?),
+            }
             through = waiting.version;
             bytes += waiting.event.json.len();
             if bytes >= ROUND_BYTES {

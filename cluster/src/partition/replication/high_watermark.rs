@@ -55,6 +55,25 @@ pub(crate) struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
+    /// Checks the invariants of a replica's offsets, and of their change since `before`.
+    pub(crate) fn assert_follows(&self, before: &Self) {
+        assert!(self.high_watermark <= self.log_end, "only records in the log are readable");
+        assert!(self.synced_end <= self.log_end, "only records in the log are synced");
+        assert!(
+            self.role.epoch().is_none_or(|epoch| Some(epoch) >= before.role.epoch()),
+            "the leader epoch never goes back"
+        );
+
+        if matches!(self.role, RoleChange::Leading { .. }) && self.role == before.role {
+            assert!(self.high_watermark >= before.high_watermark, "a leader's high watermark never goes back");
+            assert!(self.last_stable <= self.high_watermark, "only acknowledged records are stable");
+            assert!(
+                self.last_stable >= before.last_stable || self.repairs > before.repairs,
+                "a stable record stays stable"
+            );
+        }
+    }
+
     /// Fills in the last stable offset and the other offsets that depend on the transactions in `log`.
     pub(crate) fn with_stable_ends(self, log: &LogReader) -> Self {
         let StableEnds { last_stable, records_end } = log.stable_ends(self.high_watermark);

@@ -3,7 +3,13 @@
 //! A workload works while [`World::is_running`](crate::world::World::is_running), and panics when it sees a violation.
 //! It then shows that it can still make progress, verifies the final state, and returns.
 
+mod accounts;
+mod groups;
+mod kafka_records;
+mod queues;
 mod records;
+mod streams;
+mod transactions;
 
 use futures_util::future::LocalBoxFuture;
 
@@ -25,6 +31,13 @@ const ALL: &[Workload] = &[
     Workload { name: "records", run: || Box::pin(records::run(records::Cleanup::Trim)) },
     Workload { name: "retention", run: || Box::pin(records::run(records::Cleanup::Retention)) },
     Workload { name: "compaction", run: || Box::pin(records::run(records::Cleanup::Compaction)) },
+    Workload { name: "streams", run: || Box::pin(streams::run()) },
+    Workload { name: "kafka-records", run: || Box::pin(kafka_records::run()) },
+    Workload { name: "groups", run: || Box::pin(groups::run()) },
+    Workload { name: "transactions", run: || Box::pin(transactions::http::run()) },
+    Workload { name: "kafka-transactions", run: || Box::pin(transactions::kafka::run()) },
+    Workload { name: "queues", run: || Box::pin(queues::run()) },
+    Workload { name: "accounts", run: || Box::pin(accounts::run()) },
 ];
 
 /// Draws the run's workloads, unless `WORKLOADS` names them.

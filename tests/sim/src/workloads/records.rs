@@ -16,9 +16,9 @@ use tracing::debug;
 
 use crate::client::{self, Failure, Record, decode, live_offsets, new_record, request, retry};
 use crate::faults::FaultKind;
-use crate::os;
 use crate::random::{self, one_in, pick};
 use crate::world::world;
+use crate::{checks, os};
 
 const RETENTION: Duration = Duration::from_secs(12);
 
@@ -73,6 +73,7 @@ struct Partition {
     index: u32,
     name: String,
     cleanup: Cleanup,
+    is_fsync: bool,
     pause_max_ms: u64,
     ledger: RefCell<Ledger>,
 }
@@ -94,8 +95,11 @@ pub async fn run(cleanup: Cleanup) {
     };
 
     // With `durability=replicated`, records are safe only while some replica keeps its unsynced writes.
-    let loses_unsynced = [FaultKind::PowerCut, FaultKind::PowerCutEverywhere, FaultKind::DiskErrors];
-    if one_in(3) && (world().plan.is_one_at_a_time || !loses_unsynced.iter().any(|kind| world().plan.has(*kind))) {
+    let loses_unsynced =
+        [FaultKind::PowerCut, FaultKind::PowerCutEverywhere, FaultKind::Cascade, FaultKind::DiskErrors];
+    let is_replicated =
+        one_in(3) && (world().plan.is_one_at_a_time || !loses_unsynced.iter().any(|kind| world().plan.has(*kind)));
+    if is_replicated {
         config.push(("durability", "replicated"));
     }
 
@@ -109,6 +113,7 @@ pub async fn run(cleanup: Cleanup) {
         index,
         name: format!("{topic}-{index}"),
         cleanup,
+        is_fsync: !is_replicated,
         pause_max_ms,
         ledger: RefCell::default(),
     };
@@ -179,6 +184,11 @@ impl Partition {
                 (first..).zip(&records).for_each(|(offset, record)| self.observe(&Record { offset, ..record.clone() }));
 
                 let mut ledger = self.ledger.borrow_mut();
+                let is_kept = self.cleanup != Cleanup::Compaction && first >= ledger.trimmed;
+                if self.is_fsync && is_kept && receipt.origin == DuplicateStatus::Written && one_in(60) {
+                    checks::check_synced(name, records[0].value.as_ref().unwrap());
+                }
+
                 let end = ledger.end_at(os::now()).max(receipt.last_offset.get() + 1);
                 ledger.ends.insert(os::now(), end);
             }

@@ -31,7 +31,7 @@ impl CursorStart {
         partition: PartitionIndex,
         text: &str,
     ) -> Result<Self, ApiError> {
-        let resumed = read_cursor(gateway, text, topic)?;
+        let resumed = read_cursor(gateway, text, topic).await?;
         let log = gateway.open_log(topic, partition).await?;
         let position = match resumed.cursor.positions.iter().find(|at| at.partition == partition) {
             Some(at) => *at,

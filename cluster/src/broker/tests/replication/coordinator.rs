@@ -1,7 +1,7 @@
 //! Tests the coordinator runtime, using a counter as its state machine.
 
 use tidegate_machines::coordinator::wire::{Reader, WireError};
-use tidegate_machines::coordinator::{Answer, CallBatch, InternalTopic, StateMachine};
+use tidegate_machines::coordinator::{CallBatch, CallResponse, InternalTopic, StateMachine};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_types::{BatchHeader, Record};
 
@@ -43,13 +43,17 @@ impl StateMachine for Counter {
         Ok(())
     }
 
-    fn answer(&mut self, Add(call): Add, batch: &mut CallBatch<i64>) -> Result<Answer<Sum>, Error> {
+    fn answer(&mut self, Add(call): Add, batch: &mut CallBatch<i64>) -> Result<CallResponse<Sum>, Error> {
         let Some(added) = call else {
-            return Ok(Answer::After { change: self.alive.subscribe(), at_most: 10 * LONG, reply: Sum(self.sum) });
+            return Ok(CallResponse::After {
+                change: self.alive.subscribe(),
+                at_most: 10 * LONG,
+                reply: Sum(self.sum),
+            });
         };
         self.sum += added;
         batch.records.push(added);
-        Ok(Answer::Now(Sum(self.sum)))
+        Ok(CallResponse::Now(Sum(self.sum)))
     }
 
     fn take_effects(&mut self) -> Vec<i64> {
