@@ -187,7 +187,7 @@ impl Broker {
     async fn open(self) -> Result<Self, Error> {
         self.register().await?;
         if let Some(controller) = &self.inner.controller {
-            Arc::clone(controller).start_store_generations();
+            Arc::clone(controller).note_registration();
         }
         // Before any partition is opened, because topics inherit configs from the cluster.
         self.seed_cluster_config().await?;

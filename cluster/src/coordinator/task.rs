@@ -167,7 +167,7 @@ impl<M: StateMachine> CoordinatorTask<M> {
                     Some(call) => Some(call),
                     None => return,
                 },
-                _ = self.metadata.changed() => None,
+                Ok(()) = self.metadata.changed() => None,
                 () = at(self.machine.next_check()) => None,
             };
             is_loaded = self.run_batch(first, &mut queue).await;

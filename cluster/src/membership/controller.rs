@@ -27,12 +27,9 @@ pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// Responds to another node's request about the metadata or the members.
     fn answer(self: Arc<Self>, request: &PeerRequest) -> BoxFuture<'_, Result<Bytes, PeerError>>;
 
-    /// Starts periodically incrementing a counter in this node's metadata store. If the store is later replaced by an
-    /// old copy, its low counter reveals that.
-    ///
-    /// Call this only after the node has registered, which checks that the store is current. Incrementing earlier could
-    /// make an old copy look current.
-    fn start_store_generations(self: Arc<Self>);
+    /// Reports that this node has registered, so its metadata has caught up with a controller's. The node then starts
+    /// to renew other nodes' leases, and to raise its store generation.
+    fn note_registration(self: Arc<Self>);
 
     /// Waits up to 500 ms until all online nodes have metadata `version`. Returns whether they have it.
     fn spread(&self, version: u64) -> BoxFuture<'_, bool>;

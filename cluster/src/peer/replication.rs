@@ -160,6 +160,8 @@ pub(crate) enum ReplicaResponse {
         epoch: LeaderEpoch,
         #[serde(deserialize_with = "offset")]
         end: Offset,
+        /// The leader's log start offset. The leader does not know the epochs of the offsets below it.
+        log_start: Offset,
     },
     /// Stored batches follow, or nothing if there are no new records.
     Batches {

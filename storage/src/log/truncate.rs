@@ -53,13 +53,17 @@ impl PartitionLog {
         self.sync()?;
         self.finish_replacing()?;
         let (kept, end) = self.kept_below(end)?;
+
+        // The truncation removes a later producer state file, which may be the only source for deleted batches.
+        let producers = (self.producer_files.saved > Some(end)).then(|| self.export_producers());
         match &kept.last {
             Some(last) if end > self.log_start() => {
                 let last = KeptSegment { base: last.shared().base, bytes: last.bytes() };
-                self.truncate(Truncation { end, last: Some(last) }, kept)
+                self.truncate(Truncation { end, last: Some(last) }, kept)?;
             }
-            _ => self.begin_at(end),
+            _ => self.begin_at(end)?,
         }
+        producers.map_or(Ok(()), |producers| self.import_producers(&producers).map(drop))
     }
 
     /// Removes all records and restarts the log at offset `start`, which may lie before, within or after the old log.

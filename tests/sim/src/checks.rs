@@ -155,7 +155,10 @@ pub fn is_healthy() -> Result<(), String> {
         if let Some(fault) = cluster.health.faults.first() {
             return Err(format!("node {id} reports {fault:?}"));
         }
-        if !gateway.readiness().is_online || image.nodes.get(&id).is_none_or(|node| node.state != NodeState::Online) {
+        if gateway.is_draining()
+            || !gateway.readiness().is_online
+            || image.nodes.get(&id).is_none_or(|node| node.state != NodeState::Online)
+        {
             return Err(format!("node {id} is not online"));
         }
         if (cluster.voters.len() as u64) < world().plan.voters {

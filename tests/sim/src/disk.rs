@@ -4,7 +4,7 @@
 //! that is held across a stalled operation blocks the other threads as it would in production.
 
 use std::collections::BTreeMap;
-use std::io::Result;
+use std::io::{ErrorKind, Result};
 use std::ops::{Bound, Range};
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_storage::Error;
-use tidegate_storage::io::{Crash, DirEntry, DiskSpace, Faulty, File, FileSystem, Io, Lock};
+use tidegate_storage::io::{Crash, DirEntry, DiskSpace, Failure, FaultPlan, Faulty, File, FileSystem, Io, Lock};
 use tidegate_storage::kv::{KvChange, KvEngine, SyncMode, Visitor, WriteBatch};
 use tokio::sync::Notify;
 
@@ -25,14 +25,14 @@ pub const DATA_DIRECTORY: &str = "/data";
 pub struct Disk {
     /// The files, without any latency.
     pub files: Faulty,
-    pub timing: Arc<Mutex<Timing>>,
+    pub behaviour: Arc<Mutex<Behaviour>>,
     /// Notified before a file is created, renamed, shortened or removed.
     pub restructured: Arc<Notify>,
     metadata: Arc<Mutex<Metadata>>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Timing {
+pub struct Behaviour {
     pub sync: Duration,
     /// The time to create, rename, shorten or remove a file.
     pub restructure: Duration,
@@ -42,6 +42,8 @@ pub struct Timing {
     pub stalled_until: Duration,
     /// Whether a stall also affects the metadata store.
     pub stalls_metadata: bool,
+    /// One in this many operations on files fails, also after a restart.
+    pub failure_odds: Option<u64>,
 }
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -51,7 +53,8 @@ struct Metadata {
     current: Map,
     synced: Map,
     unsynced: Vec<WriteBatch>,
-    fails_next_write: bool,
+    writes_until_failure: Option<u64>,
+    has_failed: bool,
 }
 
 impl Metadata {
@@ -72,16 +75,17 @@ fn apply(map: &mut Map, WriteBatch(changes): WriteBatch) {
 
 impl Disk {
     pub fn empty() -> Self {
-        let timing = Timing {
+        let behaviour = Behaviour {
             sync: Duration::from_micros(random::pick(&[200, 2_000, 10_000])),
             restructure: Duration::from_micros(random::pick(&[100, 500, 4_000])),
             slowdown: 1,
             stalled_until: Duration::ZERO,
             stalls_metadata: false,
+            failure_odds: None,
         };
         Self {
             files: Faulty::new(),
-            timing: Arc::new(timing.into()),
+            behaviour: Arc::new(behaviour.into()),
             restructured: Arc::default(),
             metadata: Arc::default(),
         }
@@ -89,7 +93,7 @@ impl Disk {
 
     /// Returns a copy with what the next process would find after the crash.
     pub fn after(&self, crash: Crash) -> Self {
-        let mut metadata = self.metadata.lock().clone();
+        let mut metadata = Metadata { has_failed: false, ..self.metadata.lock().clone() };
         if crash != Crash::Kill {
             metadata.unsynced.truncate(random::number(..=metadata.unsynced.len() as u64) as usize);
             metadata.sync();
@@ -98,8 +102,12 @@ impl Disk {
         Self { files: self.files.after_crash(crash), metadata: Arc::new(metadata.into()), ..self.clone() }
     }
 
-    pub fn fail_next_metadata_write(&self, fails: bool) {
-        self.metadata.lock().fails_next_write = fails;
+    pub fn fail_metadata_write_after(&self, successful_writes: Option<u64>) {
+        self.metadata.lock().writes_until_failure = successful_writes;
+    }
+
+    pub fn has_metadata_failed(&self) -> bool {
+        self.metadata.lock().has_failed
     }
 
     /// The paths of a directory's files, sorted by name.
@@ -111,30 +119,36 @@ impl Disk {
         paths
     }
 
-    fn wait(&self, is_metadata: bool, mean: impl Fn(&Timing) -> Duration) {
-        let timing = *self.timing.lock();
-        let mut time = mean(&timing) * timing.slowdown * random::number(1..200) as u32 / 100;
-        if !is_metadata || timing.stalls_metadata {
-            time += timing.stalled_until.saturating_sub(os::now());
+    fn wait(&self, is_metadata: bool, mean: impl Fn(&Behaviour) -> Duration) {
+        let behaviour = *self.behaviour.lock();
+        let mut time = mean(&behaviour) * behaviour.slowdown * random::number(1..200) as u32 / 100;
+        if !is_metadata || behaviour.stalls_metadata {
+            time += behaviour.stalled_until.saturating_sub(os::now());
         }
         if !time.is_zero() {
             sleep(time);
+        }
+
+        if !is_metadata && behaviour.failure_odds.is_some_and(random::one_in) {
+            let kind = random::pick(&[ErrorKind::Other, ErrorKind::StorageFull]);
+            let failures = vec![Failure { on: None, skip: 0, times: 1, kind }];
+            self.files.set_plan(FaultPlan { failures, seed: random::number(1..), ..FaultPlan::default() });
         }
         self.files.set_time(tidegate_types::Clock::wall(&tidegate_types::time::SystemClock::new()).millis());
     }
 
     fn wait_for_sync(&self) {
-        self.wait(false, |timing| timing.sync);
+        self.wait(false, |behaviour| behaviour.sync);
     }
 
     /// Most reads and writes only touch the page cache, and return without letting another thread run.
     fn wait_for_cache(&self) {
-        self.wait(false, |timing| if random::one_in(8) { timing.sync / 8 } else { Duration::ZERO });
+        self.wait(false, |behaviour| if random::one_in(8) { behaviour.sync / 8 } else { Duration::ZERO });
     }
 
     fn wait_to_restructure(&self) {
         self.restructured.notify_waiters();
-        self.wait(false, |timing| timing.restructure);
+        self.wait(false, |behaviour| behaviour.restructure);
     }
 
     fn wrap(&self, file: Arc<dyn File>) -> Arc<dyn File> {
@@ -148,7 +162,7 @@ impl KvEngine for Disk {
     }
 
     fn write(&self, batch: WriteBatch, sync: SyncMode) -> std::result::Result<(), Error> {
-        let wait = || self.wait(true, |timing| if sync == SyncMode::Wait { timing.sync } else { Duration::ZERO });
+        let wait = || self.wait(true, |behaviour| if sync == SyncMode::Wait { behaviour.sync } else { Duration::ZERO });
 
         // A write can be on the disk long before the process learns of it, or only just before.
         let waits_first = random::one_in(2);
@@ -157,7 +171,10 @@ impl KvEngine for Disk {
         }
 
         let mut metadata = self.metadata.lock();
-        if std::mem::take(&mut metadata.fails_next_write) {
+        let fails = metadata.writes_until_failure == Some(0);
+        metadata.writes_until_failure = metadata.writes_until_failure.and_then(|writes| writes.checked_sub(1));
+        if fails {
+            metadata.has_failed = true;
             return Err(Error::Kv("injected failure".to_owned()));
         }
         apply(&mut metadata.current, batch.clone());

@@ -21,6 +21,8 @@ use crate::{checks, os, settings, trace};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
     Kill,
+    /// The node crashes several times, each time at one of its first file operations after startup.
+    CrashLoop,
     Stop,
     Pause,
     PowerCut,
@@ -43,7 +45,10 @@ pub enum FaultKind {
     SlowDisk,
     StalledDisk,
     FullDisk,
+    /// Several consecutive operations of one kind fail.
     DiskErrors,
+    /// Operations of all kinds fail at random.
+    FlakyDisk,
     MetadataStoreError,
     FlippedBit,
     LostFiles,
@@ -56,21 +61,26 @@ use FaultKind::*;
 impl FaultKind {
     #[rustfmt::skip] // A list.
     pub const ALL: &[Self] = &[
-        Kill, Stop, Pause, PowerCut, PowerCutEverywhere, ClockJump,
+        Kill, CrashLoop, Stop, Pause, PowerCut, PowerCutEverywhere, ClockJump,
         Isolate, DropInbound, DropOutbound, CutLink, Split, Refuse, SlowNetwork, SlowMetadata, BrokenConnections,
         Duplicates,
-        SlowDisk, StalledDisk, FullDisk, DiskErrors, MetadataStoreError, FlippedBit, LostFiles, OlderCopy, EmptyDisk,
+        SlowDisk, StalledDisk, FullDisk, DiskErrors, FlakyDisk, MetadataStoreError,
+        FlippedBit, LostFiles, OlderCopy, EmptyDisk,
     ];
 
     pub fn applies(self, nodes: u64, is_one_at_a_time: bool) -> bool {
         match self {
             Kill | Stop | Pause | PowerCut | StalledDisk | FullDisk | MetadataStoreError => true,
-            SlowDisk | DiskErrors => !is_one_at_a_time,
+            SlowDisk | DiskErrors | FlakyDisk | CrashLoop => !is_one_at_a_time,
             PowerCutEverywhere | Split | Refuse | SlowNetwork | SlowMetadata | BrokenConnections => {
                 nodes > 1 && !is_one_at_a_time
             }
             _ => nodes > 1,
         }
+    }
+
+    pub fn loses_unsynced_writes(self) -> bool {
+        matches!(self, PowerCut | CrashLoop | DiskErrors | FlakyDisk)
     }
 
     pub fn destroys_data(self) -> bool {
@@ -137,7 +147,8 @@ impl Fault {
     }
 
     fn target(&self) -> &'static Machine {
-        if self.kind.destroys_data() || self.kind == ClockJump {
+        let is_confined = world().plan.keeps_unsynced_writes && self.kind.loses_unsynced_writes();
+        if is_confined || self.kind.destroys_data() || self.kind == ClockJump {
             return world().machine(world().plan.unreliable_node);
         }
         let controller = || world().gateways().find_map(|gateway| gateway.describe_cluster().controller);
@@ -174,6 +185,15 @@ impl Fault {
         match self.kind {
             Kill => machine.crash(Crash::Kill, self.duration),
             PowerCut => machine.crash(power_cut(), self.duration),
+            CrashLoop => {
+                for _ in 0..4 {
+                    for _ in 0..random::number(1..pick(&[10, 60])) {
+                        let _ = timeout(Duration::from_millis(300), machine.disk().restructured.notified()).await;
+                    }
+                    info!("node {} crashes", machine.id);
+                    machine.crash(pick(&[Crash::Kill, power_cut()]), Duration::ZERO);
+                }
+            }
             PowerCutEverywhere => {
                 for machine in &world().machines {
                     machine.crash(power_cut(), pick(&[Duration::ZERO, self.duration / 4, self.duration]));
@@ -183,14 +203,18 @@ impl Fault {
             Stop => {
                 if let Some(process) = machine.process() {
                     process.terminate.cancel();
-                    let _ = timeout(Duration::from_secs(30), process.ended.cancelled()).await;
+                    let has_exited = timeout(Duration::from_secs(30), process.ended.cancelled()).await.is_ok();
+                    assert!(has_exited || !world().plan.is_one_at_a_time, "node {} does not shut down", machine.id);
                     machine.crash(Crash::Kill, self.duration);
                     sleep(self.duration).await;
                 }
             }
             Pause => machine.process().into_iter().for_each(|process| process.pid.pause(self.duration)),
             ClockJump => {
-                set_wall_offset(machine, pick(&[-1, 1]) * pick(&[3_000, 600_000, 400 * 86_400_000]));
+                set_wall_offset(
+                    machine,
+                    pick(&[-1, 1, 1]) * pick(&[3_000, 600_000, 10 * 86_400_000, 400 * 86_400_000]),
+                );
                 sleep(self.duration).await;
                 set_wall_offset(machine, 0);
             }
@@ -202,7 +226,9 @@ impl Fault {
                 }
             }
             FlippedBit | LostFiles => _ = self.damage_replica(machine),
-            SlowDisk | StalledDisk | FullDisk | DiskErrors | MetadataStoreError => self.disturb_disk(machine).await,
+            SlowDisk | StalledDisk | FullDisk | DiskErrors | FlakyDisk | MetadataStoreError => {
+                self.disturb_disk(machine).await
+            }
             _ => self.disturb_network(machine.id),
         }
     }
@@ -241,14 +267,15 @@ impl Fault {
         let disk = machine.disk();
         let mut plan = FaultPlan { seed: random::number(1..), ..FaultPlan::default() };
         match self.kind {
-            SlowDisk => disk.timing.lock().slowdown = pick(&[10, 100]),
+            SlowDisk => disk.behaviour.lock().slowdown = pick(&[10, 100]),
+            FlakyDisk => disk.behaviour.lock().failure_odds = Some(pick(&[10, 50, 300])),
             StalledDisk => {
-                let mut timing = disk.timing.lock();
-                timing.stalled_until = os::now() + self.duration;
-                timing.stalls_metadata = random::one_in(2);
+                let mut behaviour = disk.behaviour.lock();
+                behaviour.stalled_until = os::now() + self.duration;
+                behaviour.stalls_metadata = random::one_in(2);
             }
             FullDisk => plan.capacity = Some(disk.files.used() + pick(&[0, MIN_FREE_BYTES]) + random::number(..20_000)),
-            MetadataStoreError => disk.fail_next_metadata_write(true),
+            MetadataStoreError => disk.fail_metadata_write_after(Some(random::number(..10))),
             _ => {
                 use Operation::*;
                 let on = pick(&[
@@ -273,9 +300,10 @@ impl Fault {
         disk.files.set_plan(plan);
         sleep(self.duration).await;
 
-        disk.timing.lock().slowdown = 1;
-        disk.files.set_plan(FaultPlan::default());
-        machine.disk().fail_next_metadata_write(false);
+        disk.behaviour.lock().slowdown = 1;
+        disk.behaviour.lock().failure_odds = None;
+        machine.disk().files.set_plan(FaultPlan::default());
+        machine.disk().fail_metadata_write_after(None);
     }
 
     /// Damages a file of a partition that has other replicas.
@@ -284,12 +312,15 @@ impl Fault {
         let replicated = image.partitions().filter(|(topic, ..)| !checks::may_lose_records(topic));
         let paths = replicated.flat_map(|(topic, index, _)| machine.disk().paths(&format!("{}-{index}", topic.name)));
         let length = |path: &std::path::Path| machine.disk().files.length(path).unwrap_or(0);
-        let path = random::shuffled(paths).into_iter().find(|path| length(path) > 100)?;
+        let path = random::shuffled(paths).into_iter().find(|path| length(path) > 0)?;
 
         if self.kind == FlippedBit {
             let position = random::number(..length(&path).clamp(1, 20_000));
             info!("flipping a bit of byte {position} in {}", path.display());
-            return machine.disk().files.flip_bit(&path, position, random::number(..8) as u8).ok();
+            machine.disk().files.flip_bit(&path, position, random::number(..8) as u8).ok()?;
+
+            // Most small files are read only at startup.
+            return random::one_in(2).then(|| machine.crash(Crash::Kill, Duration::ZERO));
         }
 
         machine.crash(Crash::Kill, self.duration);

@@ -131,7 +131,9 @@ impl Machine {
             process.runtime.get_or_init(|| runtime.handle().clone());
             let result = runtime.block_on(Box::pin(process.run(self.id, self.disk())));
 
+            // The remaining tasks keep running until the process has exited.
             info!("the process exits: {result:?}");
+            runtime.block_on(async { tokio::time::sleep(random::millis(..50)).await });
             self.crash(Crash::Kill, random::millis(500..2_000));
             loop {
                 std::thread::park();
@@ -150,7 +152,7 @@ impl Process {
         let plan = &world().plan;
         let store = Store::open(Arc::new(disk.clone()), Path::new(DATA_DIRECTORY), id, Uuid::new_v4())?;
         let store = Arc::new(store.keeping_free(MIN_FREE_BYTES));
-        let kv = KvStore::with_engine(Box::new(disk), &store.metadata_path(), id, Uuid::new_v4())?;
+        let kv = KvStore::with_engine(Box::new(disk.clone()), &store.metadata_path(), id, Uuid::new_v4())?;
         let clock = Arc::new(SteadyClock::new(Arc::new(SystemClock::new())));
         let transport = WatchedTransport::new(Arc::new(Network(id)));
 
@@ -193,17 +195,25 @@ impl Process {
             let parts = BrokerParts { config, store, quorum: quorum.clone(), controller, peers: transport, clock };
             Broker::start(parts).await
         };
+        let failure = async {
+            tokio::select! {
+                reason = quorum.until_failed() => assert!(disk.has_metadata_failed(), "Raft has failed: {reason}"),
+                reason = until_refused => info!("{reason}"),
+            }
+            self.terminate.cancel();
+            std::future::pending().await
+        };
         let serve = async {
-            self.serve(start.await?).await;
+            let broker = self.terminate.run_until_cancelled(start).await.ok_or("the startup was interrupted")??;
+            self.serve(broker).await;
+            if let Some(controller) = &controller {
+                controller.stop().await;
+            }
             Ok(())
         };
         tokio::select! {
             result = serve => result,
-            reason = quorum.until_failed() => {
-                assert!(reason.contains("injected failure"), "Raft has failed: {reason}");
-                Err(reason.into())
-            }
-            reason = until_refused => Err(reason.into()),
+            never = failure => never,
         }
     }
 

@@ -26,6 +26,8 @@ pub struct Plan {
     pub has_client_faults: bool,
     /// The only node whose disk may lose synced data or whose clock may jump. The guarantees cover one such node.
     pub unreliable_node: NodeId,
+    /// Whether the other nodes also keep their unsynced writes, so that `durability=replicated` must lose nothing.
+    pub keeps_unsynced_writes: bool,
     pub faults: Vec<Fault>,
     broker: BrokerConfig,
 }
@@ -56,6 +58,10 @@ impl Plan {
             is_one_at_a_time,
             has_client_faults: one_in(2),
             unreliable_node: NodeId::new(random::number(1..=nodes)),
+            keeps_unsynced_writes: nodes > 1
+                && !has_cascade
+                && !kinds.contains(&FaultKind::PowerCutEverywhere)
+                && one_in(2),
             faults,
             broker: draw_broker_config(voters),
         }

@@ -19,13 +19,16 @@ pub(super) struct LeaseGrants {
     /// When this process started. Lease renewals are not stored, so this node assumes that it renewed every other
     /// node's lease just before the restart.
     started_at: Instant,
+    /// Whether this node has registered with a controller since it started. Until then it renews no lease, because a
+    /// power failure or a restore may have set its metadata back, so that an outdated node would look current to it.
+    pub(super) has_caught_up: bool,
     granted_at: BTreeMap<NodeId, Instant>,
     revoked: BTreeMap<NodeId, RevokedLease>,
 }
 
 impl LeaseGrants {
     pub(super) fn new(started_at: Instant) -> Self {
-        Self { started_at, granted_at: BTreeMap::new(), revoked: BTreeMap::new() }
+        Self { started_at, has_caught_up: false, granted_at: BTreeMap::new(), revoked: BTreeMap::new() }
     }
 
     /// Renews another node's lease (its permission to serve clients). Returns false if the controller has revoked the

@@ -279,7 +279,8 @@ impl ControllerHandle for Controller {
         Box::pin(async move { self.answer_request(request).await })
     }
 
-    fn start_store_generations(self: Arc<Self>) {
+    fn note_registration(self: Arc<Self>) {
+        self.grants.lock().has_caught_up = true;
         self.spawn(Arc::clone(&self).advance_generations());
     }
 

@@ -193,7 +193,8 @@ impl Controller {
         let mut grants = self.grants.lock();
         let now = Instant::now();
         let lease_left = revocation.map(|revocation| grants.revoke(revocation, lease_time(&image), now));
-        let is_granted = caller.is_none_or(|caller| grants.grant(caller.node_id, caller.since, now));
+        let may_grant = grants.has_caught_up || !asks_for_lease;
+        let is_granted = may_grant && caller.is_none_or(|caller| grants.grant(caller.node_id, caller.since, now));
         drop(grants);
 
         let hashed = self.hash.lock();

@@ -199,13 +199,13 @@ impl Follower {
         has_begun: &mut bool,
         mut problem: Option<FollowerProblem>,
     ) -> Result<Infallible, FollowError> {
-        self.truncate().await?;
+        let has_discarded = self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
         let mut permit = if *has_begun { None } else { self.acquire_permit().await? };
 
         let mut known = KnownOffsets::default();
-        let mut lacks_producers = self.partition()?.is_out_of_sync();
+        let mut lacks_producers = has_discarded || self.partition()?.is_out_of_sync();
         loop {
             // Copy the producer state now, because the next fetch may make this replica join the in-sync replicas.
             if lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
@@ -236,8 +236,8 @@ impl Follower {
         Ok(if is_behind { Some(permit.await) } else { None })
     }
 
-    /// Removes the records that the leader does not have.
-    async fn truncate(&self) -> Result<(), FollowError> {
+    /// Removes the records that the leader does not have. Returns whether the producer state was discarded with them.
+    async fn truncate(&self) -> Result<bool, FollowError> {
         let current = self.epoch;
         let verified_epochs = move |log: &mut PartitionLog| {
             log.verify_epochs_at(log.log_end())?;
@@ -248,7 +248,10 @@ impl Follower {
 
         let mut epoch = last.written.or(last.begun).unwrap_or(current);
         loop {
-            let (found, end) = self.epoch_end(epoch).await?;
+            let response = self.call(ReplicaCall::EpochEnd { epoch }).await?.response;
+            let ReplicaResponse::EpochEnd { epoch: found, end, log_start } = response else {
+                return Err(FollowError::NotLeading);
+            };
             let id = self.partition()?.id().clone();
             let truncate = move |log: &mut PartitionLog| {
                 let from = log.truncation_point((found, end));
@@ -266,7 +269,10 @@ impl Follower {
             };
             match self.with_log(None, truncate).await?? {
                 Some(earlier) => epoch = earlier,
-                None => return Ok(()),
+                None if self.partition()?.has_unverifiable_records(log_start) => {
+                    return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+                }
+                None => return Ok(false),
             }
         }
     }
@@ -410,7 +416,7 @@ impl Follower {
 
     async fn epoch_end(&self, epoch: LeaderEpoch) -> Result<(LeaderEpoch, Offset), FollowError> {
         match self.call(ReplicaCall::EpochEnd { epoch }).await?.response {
-            ReplicaResponse::EpochEnd { epoch, end } => Ok((epoch, end)),
+            ReplicaResponse::EpochEnd { epoch, end, .. } => Ok((epoch, end)),
             _ => Err(FollowError::NotLeading),
         }
     }

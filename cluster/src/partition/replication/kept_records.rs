@@ -43,6 +43,15 @@ impl Partition {
         image.topic(self.id.topic.as_str())?.partition(self.id.partition)?.election.unclean_epoch
     }
 
+    /// Whether this follower may have unacknowledged records that it cannot compare with the leader's, because the
+    /// leader has deleted those offsets. It must then forget their idempotency keys and sequences too, or it would
+    /// later acknowledge a retry of those records without writing them.
+    pub(super) fn has_unverifiable_records(&self, leaders_log_start: Offset) -> bool {
+        let own = self.offsets();
+        let verified_end = own.high_watermark.max(self.reader.log_start());
+        !own.is_matched && verified_end < own.log_end && own.log_end <= leaders_log_start
+    }
+
     pub(super) fn is_out_of_sync(&self) -> bool {
         let image = &self.context.metadata.borrow().image;
         let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));

@@ -75,7 +75,7 @@ impl Partition {
             }
             let Some((epoch, end)) = log.epoch_end_as_leader(epoch, asked) else { return Ok(None) };
             log.verify_epochs_at(end)?;
-            Ok::<_, Error>(Some(ReplicaResponse::EpochEnd { epoch, end }))
+            Ok::<_, Error>(Some(ReplicaResponse::EpochEnd { epoch, end, log_start: log.log_start() }))
         });
         Ok(found.await?.inspect_err(|error| self.note_damage(error))?.unwrap_or(ReplicaResponse::NotLeading))
     }

@@ -15,7 +15,6 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use crate::client::{self, Failure, Record, decode, live_offsets, new_record, request, retry};
-use crate::faults::FaultKind;
 use crate::random::{self, one_in, pick};
 use crate::world::world;
 use crate::{checks, os};
@@ -49,6 +48,15 @@ struct Ledger {
     ends: BTreeMap<Duration, u64>,
     /// The highest offset that a trim has asked for.
     trimmed: u64,
+    /// The acknowledged requests with idempotency keys, by the time of their acknowledgement.
+    keyed: BTreeMap<Duration, KeyedRequest>,
+}
+
+#[derive(Clone)]
+struct KeyedRequest {
+    identity: RequestIdentity,
+    records: Vec<Record>,
+    offset: u64,
 }
 
 struct Sent {
@@ -87,18 +95,14 @@ pub async fn run(cleanup: Cleanup) {
             let config = vec![
                 ("cleanup.policy", "compact"),
                 ("segment.ms", pick(&["700", "2500"])),
-                ("min.cleanable.dirty.ratio", "0.01"),
+                pick(&[("min.cleanable.dirty.ratio", "0.01"), ("max.compaction.lag.ms", "1000")]),
                 ("delete.retention.ms", pick(&["1000", "4000"])),
             ];
             ("compaction", config)
         }
     };
 
-    // With `durability=replicated`, records are safe only while some replica keeps its unsynced writes.
-    let loses_unsynced =
-        [FaultKind::PowerCut, FaultKind::PowerCutEverywhere, FaultKind::Cascade, FaultKind::DiskErrors];
-    let is_replicated =
-        one_in(3) && (world().plan.is_one_at_a_time || !loses_unsynced.iter().any(|kind| world().plan.has(*kind)));
+    let is_replicated = world().plan.keeps_unsynced_writes && !one_in(3);
     if is_replicated {
         config.push(("durability", "replicated"));
     }
@@ -142,6 +146,9 @@ impl Partition {
                 Producer::Sequences => RequestIdentity::Sequence { producer: self.name.clone(), epoch: 0, sequence },
             };
             sequence += self.write(identity).await;
+            if one_in(10) {
+                self.repeat_old_request().await;
+            }
             sleep(random::millis(..self.pause_max_ms)).await;
         }
     }
@@ -191,6 +198,9 @@ impl Partition {
 
                 let end = ledger.end_at(os::now()).max(receipt.last_offset.get() + 1);
                 ledger.ends.insert(os::now(), end);
+                if identity.is_key() {
+                    ledger.keyed.insert(os::now(), KeyedRequest { identity, records: records.clone(), offset: first });
+                }
             }
             Err(failure) => {
                 assert!(failure.is_transient(), "{name}: a write with {identity:?} failed with {failure}");
@@ -201,6 +211,19 @@ impl Partition {
             }
         }
         records.len() as i32
+    }
+
+    /// A retry must be recognised even if its records have been deleted, and the partition has moved since.
+    async fn repeat_old_request(&self) {
+        let since = os::now().saturating_sub(random::millis(..60_000));
+        let old = self.ledger.borrow().keyed.range(since..).next().map(|(_, old)| old.clone());
+        let Some(KeyedRequest { identity, records, offset }) = old else { return };
+
+        if let Ok(receipt) =
+            request("repeat", |gateway| append(gateway, self.topic, self.index, identity, records)).await
+        {
+            assert_eq!(receipt.base_offset.get(), offset, "{}: a retry was written again", self.name);
+        }
     }
 
     /// Checks a record that was acknowledged or read against everything seen before.
