@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-python setup-test setup-tools node harness benches run cluster dist demo test test-long test-fast test-suite test-outside \
-	verify fix openapi clients docs site faults bench fuzz
+	verify fix openapi clients docs site sim faults bench fuzz
 
 export PROGRAMS_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/programs
 # Rust's own installer may have been run in this very shell.
@@ -112,6 +112,10 @@ docs: setup ## Regenerate the guide's tables from the code
 site: ## Build the searchable documentation site and check its links (target/site; REPOSITORY_URL=… links to the sources)
 	@.ci/setup mdbook
 	@docs/site.py $(TARGET)/site
+
+sim: setup ## Run the cluster in the deterministic simulator (MINUTES=1 or SEEDS=n on all cores; SEED=n replays one seed; see docs/SIMULATION.md)
+	@$(CARGO) build --profile sim --locked -p tidegate-sim
+	@exec $(TARGET)/sim/sim
 
 faults: faults/$(or $(WHAT),cluster) ## Run a long fault-injection test (WHAT=cluster, transactions, queues, bank, crash, chaos or churn; WHAT=help lists their settings)
 

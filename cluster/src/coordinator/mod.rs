@@ -15,12 +15,12 @@ use tidegate_machines::coordinator::{Message, StateMachine};
 use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::tasks::spawn;
-use tidegate_types::{Limits, PartitionIndex, TopicName};
+use tidegate_types::{ErrorCode, Limits, PartitionIndex, TopicName};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::task::{CallQueue, RunEffect};
-use crate::forward::{Leaders, Retry, reply, unreadable_reply};
+use crate::forward::{LeaderAndEpoch, Leaders, Retry, reply, unreadable_reply};
 use crate::partition::RoleChange;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::replica_manager::PartitionRegistry;
@@ -35,6 +35,7 @@ pub(crate) struct Coordinators<M: StateMachine> {
     /// The message type with which requests for these coordinators are forwarded between nodes.
     kind: Kind,
     leaders: Arc<Leaders>,
+    context: Arc<FetchContext>,
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,
     /// Starts and stops the coordinator tasks as leadership changes.
     supervisor: AbortOnDropHandle<()>,
@@ -72,7 +73,13 @@ impl<M: StateMachine> Coordinators<M> {
             Arc::new(run_effect),
         );
         let supervisor = AbortOnDropHandle::new(spawn(supervisor));
-        Ok(Arc::new(Self { kind, leaders: Arc::clone(&context.leaders), tasks, supervisor }))
+        Ok(Arc::new(Self {
+            kind,
+            leaders: Arc::clone(&context.leaders),
+            context: Arc::clone(context),
+            tasks,
+            supervisor,
+        }))
     }
 
     /// Stops all coordinator tasks of this kind on this node.
@@ -100,15 +107,22 @@ impl<M: StateMachine> Coordinators<M> {
         let mut retry = Retry::new();
         let mut may_be_done = false;
         loop {
+            let leader = self.leaders.of(at).ok();
             match self.call_once(at, call.clone()).await {
                 Err(Error::LeaderUnavailable | Error::NotLeader { .. }) => {}
                 Err(Error::WriteTimeout | Error::WriteOutcomeUnknown) if M::is_repeatable(&call) => may_be_done = true,
+                Err(error) if may_be_stale(&error) && !Box::pin(self.still_leads(at, leader)).await => {}
                 result => return result,
             }
             if !retry.again(&self.leaders).await {
                 return Err(if may_be_done { Error::WriteTimeout } else { Error::LeaderUnavailable });
             }
         }
+    }
+
+    /// Whether the controller confirms that `leader` has not been replaced.
+    async fn still_leads(&self, at: &PartitionRef, leader: Option<LeaderAndEpoch>) -> bool {
+        self.context.logs.confirm_metadata().await && self.leaders.of(at).ok() == leader
     }
 
     /// Like [`Coordinators::call`], but makes a single attempt to reach the coordinator, without retries.
@@ -161,6 +175,13 @@ impl<M: StateMachine> Coordinators<M> {
         };
         queue.answer(call).await
     }
+}
+
+/// Whether a replaced coordinator could return this error only because it lacks its successor's state. Clients do not
+/// retry these errors: they give up their membership or their transaction.
+fn may_be_stale(error: &Error) -> bool {
+    use ErrorCode::*;
+    matches!(error.code(), UnknownMember | FencedMemberEpoch | OffsetChanged | TransactionNotFound | SequenceGap)
 }
 
 /// Runs one coordinator task for each partition of the internal topic `name` that this node leads.

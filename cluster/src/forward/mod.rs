@@ -21,7 +21,7 @@ mod remote_error;
 mod routed_log;
 
 pub(crate) use self::appends::{AppendQueues, Slot};
-pub(crate) use self::leaders::{Leaders, Retry};
+pub(crate) use self::leaders::{LeaderAndEpoch, Leaders, Retry};
 pub(crate) use self::logs::{LeaderWait, Log, Logs};
 pub(crate) use self::messages::{PartitionCall, Search, reply, unreadable_reply};
 pub(crate) use self::routed_log::is_closed_log;

@@ -111,7 +111,8 @@ impl Limit {
         self
     }
 
-    pub(crate) fn all_with_metrics() -> Vec<Self> {
+    /// This node's limits for which [`Limit::with_metrics`] was called.
+    pub fn all_with_metrics() -> Vec<Self> {
         WITH_METRICS.get().lock().iter().filter_map(Weak::upgrade).map(Self).collect()
     }
 

@@ -161,6 +161,7 @@ pub(crate) enum ReplicaResponse {
         #[serde(deserialize_with = "offset")]
         end: Offset,
         /// The leader's log start offset. The leader does not know the epochs of the offsets below it.
+        #[serde(deserialize_with = "offset")]
         log_start: Offset,
     },
     /// Stored batches follow, or nothing if there are no new records.

@@ -189,10 +189,8 @@ impl ProducerState {
     pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
         let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);
         let own: HashMap<_, _> = self.producers().map(|(id, entry)| (id, last_offset(entry))).collect();
-        let is_news = |(id, entry): &(i64, &ProducerEntry)| {
-            last_offset(entry) < Some(end) && last_offset(entry) > own.get(id).copied().flatten()
-        };
-        let producers: Vec<_> = other.producers().filter(is_news).map(|(id, entry)| (id, *entry)).collect();
+        let is_newer = |(id, entry): &(i64, ProducerEntry)| last_offset(entry) > own.get(id).copied().flatten();
+        let producers = Vec::from_iter(other.producers().map(|(id, entry)| (id, entry.below(end))).filter(is_newer));
 
         let mut keys = other.all_keys();
         keys.retain(|key| key.offset < end && self.keys.find(key.id).is_none());

@@ -124,6 +124,15 @@ impl ProducerEntry {
         }
     }
 
+    /// The entry without its batches from offset `end` on.
+    pub(super) fn below(mut self, end: Offset) -> Self {
+        while self.last().is_some_and(|batch| batch.offset >= end) {
+            self.count -= 1;
+            self.batches[usize::from(self.count)] = Batch::NONE;
+        }
+        self
+    }
+
     /// The producer's remembered batches, oldest first.
     pub(super) fn batches(&self) -> &[Batch] {
         &self.batches[..usize::from(self.count)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tidegate_cluster::{Gateway, LimitKind, MetadataImage, NodeState, PartitionState, ProduceOptions, Topic};
+use tidegate_cluster::{Gateway, Limit, LimitKind, MetadataImage, NodeState, PartitionState, ProduceOptions, Topic};
 use tidegate_storage::io::{Crash, read_small};
 use tidegate_types::{NodeId, Outcome, PartitionIndex, StoredBatches};
 use tokio::time::{sleep, timeout};
@@ -87,8 +87,9 @@ fn describe(state: &PartitionState) -> String {
 /// Checks that every partition of the probe topic keeps accepting writes while one node has a fault.
 pub async fn stays_available(kind: FaultKind, faulty: NodeId) {
     let outage_max = Duration::from_secs(match kind {
-        FaultKind::Kill => 5,
+        FaultKind::Kill | FaultKind::LostFiles => 5,
         FaultKind::StalledDisk | FaultKind::FullDisk => 20,
+        FaultKind::PowerCut | FaultKind::Pause | FaultKind::Isolate => 8,
         _ => 12,
     });
     let write = async |partition| loop {
@@ -185,7 +186,9 @@ pub fn is_idle() -> Result<(), String> {
 
         // These limits count state that outlives a request.
         let kinds = LimitKind::ALL.iter().filter(|kind| !matches!(kind, LimitKind::Queues | LimitKind::KeyIndexes));
-        if let Some(limit) = kinds.map(|kind| gateway.limit(*kind).whole()).find(|limit| limit.used() > 0) {
+        let _runtime = machine.process().map(|process| process.runtime().enter());
+        let mut limits = kinds.map(|kind| gateway.limit(*kind).whole().clone()).chain(Limit::all_with_metrics());
+        if let Some(limit) = limits.find(|limit| limit.used() > 0) {
             return Err(format!("node {id} still uses {} of the limit {:?}", limit.used(), limit.kind()));
         }
     }
@@ -213,6 +216,7 @@ struct StoredLog {
     records: BTreeMap<u64, Record>,
 }
 
+/// Compares the leader's log `a` with a follower's log `b`.
 fn first_difference(topic: &Topic, a: &StoredLog, b: &StoredLog) -> Option<u64> {
     let is_compacted = topic.config.cleanup_policy.compact;
     let differs = |offset: &u64| match (a.records.get(offset), b.records.get(offset)) {
@@ -220,7 +224,7 @@ fn first_difference(topic: &Topic, a: &StoredLog, b: &StoredLog) -> Option<u64> 
         (None, None) => false,
         _ => !is_compacted || *offset >= a.end.min(b.end),
     };
-    let different = (a.start.max(b.start)..a.end.max(b.end)).find(differs);
+    let different = (a.start..a.end.max(b.end)).find(differs);
 
     // Replicas compact independently, but must agree on the result.
     different.or_else(|| {

@@ -21,6 +21,9 @@ use crate::{os, random};
 
 pub const DATA_DIRECTORY: &str = "/data";
 
+/// One directory of this topic is slow to create, so that a few partitions keep a node as busy as thousands would.
+pub const LARGE_TOPIC: &str = "scratch-large";
+
 #[derive(Debug, Clone)]
 pub struct Disk {
     /// The files, without any latency.
@@ -54,7 +57,7 @@ struct Metadata {
     synced: Map,
     unsynced: Vec<WriteBatch>,
     writes_until_failure: Option<u64>,
-    has_failed: bool,
+    failures: u64,
 }
 
 impl Metadata {
@@ -93,7 +96,7 @@ impl Disk {
 
     /// Returns a copy with what the next process would find after the crash.
     pub fn after(&self, crash: Crash) -> Self {
-        let mut metadata = Metadata { has_failed: false, ..self.metadata.lock().clone() };
+        let mut metadata = Metadata { failures: 0, ..self.metadata.lock().clone() };
         if crash != Crash::Kill {
             metadata.unsynced.truncate(random::number(..=metadata.unsynced.len() as u64) as usize);
             metadata.sync();
@@ -106,8 +109,8 @@ impl Disk {
         self.metadata.lock().writes_until_failure = successful_writes;
     }
 
-    pub fn has_metadata_failed(&self) -> bool {
-        self.metadata.lock().has_failed
+    pub fn metadata_failures(&self) -> u64 {
+        self.metadata.lock().failures
     }
 
     /// The paths of a directory's files, sorted by name.
@@ -174,7 +177,7 @@ impl KvEngine for Disk {
         let fails = metadata.writes_until_failure == Some(0);
         metadata.writes_until_failure = metadata.writes_until_failure.and_then(|writes| writes.checked_sub(1));
         if fails {
-            metadata.has_failed = true;
+            metadata.failures += 1;
             return Err(Error::Kv("injected failure".to_owned()));
         }
         apply(&mut metadata.current, batch.clone());
@@ -226,6 +229,9 @@ struct SlowFile {
 
 impl Io for Disk {
     fn create_dir_all(&self, path: &Path) -> Result<()> {
+        if path.ends_with(format!("{LARGE_TOPIC}-0")) {
+            sleep(Duration::from_secs(9));
+        }
         self.wait_to_restructure();
         self.files.create_dir_all(path)
     }

@@ -136,13 +136,13 @@ pub async fn run() {
 }
 
 impl Fault {
-    pub fn draw(kind: FaultKind, nodes: u64, pause_max_ms: u64) -> Self {
+    pub fn draw(kind: FaultKind, nodes: u64, pause_max_ms: u64, duration_min: Duration) -> Self {
         Self {
             kind,
             pause: random::millis(..pause_max_ms),
             trigger: pick(&[Trigger::Immediately, Trigger::NextLogMessage, Trigger::NextFileOperation]),
             node: (!random::one_in(4)).then(|| NodeId::new(random::number(1..=nodes))),
-            duration: random::millis(..pick(&[1_000, 5_000, 10_000, 25_000])),
+            duration: duration_min + random::millis(..pick(&[1_000, 5_000, 10_000, 25_000])),
         }
     }
 

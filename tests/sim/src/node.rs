@@ -197,7 +197,7 @@ impl Process {
         };
         let failure = async {
             tokio::select! {
-                reason = quorum.until_failed() => assert!(disk.has_metadata_failed(), "Raft has failed: {reason}"),
+                reason = quorum.until_failed() => assert!(disk.metadata_failures() > 0, "Raft has failed: {reason}"),
                 reason = until_refused => info!("{reason}"),
             }
             self.terminate.cancel();

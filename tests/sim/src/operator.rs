@@ -13,6 +13,7 @@ use tracing::info;
 
 use crate::checks::may_lose_records;
 use crate::client::{Failure, new_record, request, retry};
+use crate::disk::LARGE_TOPIC;
 use crate::random::{self, one_in, pick};
 use crate::world::world;
 use crate::{faults, os, settings};
@@ -43,7 +44,7 @@ pub async fn run() {
         UseScratchTopic,
     ]);
     actions.truncate(pick(&[0, 2, 4, 8]));
-    actions.extend(one_in(if world().plan.is_one_at_a_time { 10 } else { 60 }).then_some(CreateLargeTopic));
+    actions.extend(one_in(if world().plan.is_one_at_a_time { 3 } else { 30 }).then_some(CreateLargeTopic));
     let all = [Move, CancelMove, Drain, ElectPreferred, ChangeConfig, UseScratchTopic, CreateLargeTopic];
     let actions = settings::choices("ACTIONS", &all).unwrap_or(actions);
     let pause_max_ms = pick(&[400, 3_000]);
@@ -75,15 +76,19 @@ impl Action {
                 gateway.alter_cluster_config(&BTreeMap::from([(name.to_owned(), Some(value))])).await?;
             }
             Self::UseScratchTopic => use_scratch_topic(gateway).await?,
-            Self::CreateLargeTopic => match gateway.topic("scratch-large") {
-                Ok(topic) if gateway.now() > topic.created_at.after(Duration::from_secs(10)) => {
+            Self::CreateLargeTopic => match gateway.topic(LARGE_TOPIC) {
+                Ok(topic) if gateway.now() > topic.created_at.after(Duration::from_secs(15)) => {
                     gateway.delete_found_topic(&topic).await?
                 }
                 Ok(_) => {}
                 Err(_) => {
-                    let name = TopicName::new("scratch-large").unwrap();
-                    let new =
-                        NewTopic { name, partitions: Some(300), replication_factor: None, config: BTreeMap::new() };
+                    let name = TopicName::new(LARGE_TOPIC).unwrap();
+                    let new = NewTopic {
+                        name,
+                        partitions: Some(pick(&[10, 10, 10, 130])),
+                        replication_factor: None,
+                        config: BTreeMap::new(),
+                    };
                     gateway.create_topic(new).await?;
                 }
             },

@@ -45,10 +45,12 @@ impl Plan {
         kinds.truncate(pick(&[2, 3, 5, 8, 99]));
         let count = if is_one_at_a_time { 4 } else { pick(&[6, 12, 20]) };
         let pause_max_ms = if one_in(100) { 60_000 } else { pick(&[2_000, 5_000, 8_000]) };
+        // An outage can be detected only if the fault lasts longer than a failover may take.
+        let duration_min = Duration::from_secs(if is_one_at_a_time { 6 } else { 0 });
         let has_cascade = nodes > 1 && !is_one_at_a_time && chosen.is_none() && one_in(5);
         let drawn = (0..count).filter(|_| !kinds.is_empty()).map(|_| pick(&kinds));
         let planned = has_cascade.then_some(FaultKind::Cascade).into_iter().chain(drawn);
-        let faults = planned.map(|kind| Fault::draw(kind, nodes, pause_max_ms)).collect();
+        let faults = planned.map(|kind| Fault::draw(kind, nodes, pause_max_ms, duration_min)).collect();
 
         Self {
             nodes,

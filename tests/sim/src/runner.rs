@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::settings;
+use crate::{scenarios, settings};
 
 /// The folders whose log statements the coverage report lists. Nodes log when they take a rare branch.
 const COVERED: [&str; 3] = ["cluster", "storage/src", "tests/sim/src"];
@@ -43,9 +43,11 @@ impl Run {
         self.output.lines().filter_map(move |line| line.strip_prefix(prefix))
     }
 
-    /// The file and line of the check that failed.
-    fn failed_check(&self) -> Option<&str> {
-        self.failure.as_ref()?.split(' ').next()
+    /// The place of the check that failed, and the start of its message without numbers.
+    fn failed_check(&self) -> Option<String> {
+        let (place, message) = self.failure.as_ref()?.split_once(": ")?;
+        let letters = message.chars().filter(char::is_ascii_alphabetic).take(25);
+        Some(place.split(' ').next()?.chars().chain(letters).collect())
     }
 }
 
@@ -73,7 +75,7 @@ impl Totals {
 
 pub fn run() -> ExitCode {
     let first = settings::number("FIRST_SEED").unwrap_or_else(|| fastrand::u64(..1_000_000) * 1_000_000);
-    let count = settings::number("SEEDS");
+    let count = settings::number("SEEDS").map(|seeds| seeds * scenarios::selected().map_or(1, |it| it.len() as u64));
     let minutes = settings::number("MINUTES").unwrap_or(if count.is_some() { u64::MAX } else { 1 });
     let failures_max = settings::number("FAILURES").unwrap_or(1);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -95,7 +97,7 @@ pub fn run() -> ExitCode {
             let mut run = Run::play(seed, worker, "");
             let time = start.elapsed();
             if settings::number("TWICE") == Some(1) && Run::play(seed, worker, "").output != run.output {
-                run.failure = Some("a second run of the seed has a different trace".to_owned());
+                run.failure.get_or_insert_with(|| "a second run of the seed has a different trace".to_owned());
             }
             totals.lock().add(seed, run, time);
         }

@@ -13,8 +13,12 @@ pub fn numbers(name: &str) -> Vec<u64> {
     text(name).iter().flat_map(|list| list.split(',')).map(|value| parse(name, value)).collect()
 }
 
-/// Reads a list of names that are separated by commas. `none` is the empty list.
+/// Reads a list of names that are separated by commas. `all` and `none` are accepted too.
 pub fn choices<T: Copy + std::fmt::Debug>(name: &str, all: &[T]) -> Option<Vec<T>> {
+    if text(name)? == "all" {
+        return Some(all.to_vec());
+    }
+
     let find = |wanted| {
         let found = all.iter().find(|choice| format!("{choice:?}") == wanted);
         *found.unwrap_or_else(|| reject(&format!("{name} has no choice '{wanted}'; its choices are {all:?}")))

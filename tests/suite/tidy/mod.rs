@@ -8,6 +8,7 @@ mod crates;
 mod imports;
 mod layers;
 mod runner;
+mod simulation;
 mod size;
 mod source;
 mod words;
@@ -21,7 +22,7 @@ use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, folder_complaints, large, r
 use source::Code;
 
 /// The folder of each crate, and which others it may use. Crates are named without `tidegate-`.
-const CRATES: [(&str, &[&str]); 18] = [
+const CRATES: [(&str, &[&str]); 19] = [
     ("types", &[]),
     ("storage", &["types"]),
     ("cluster/model", &["storage", "types"]),
@@ -58,6 +59,7 @@ const CRATES: [(&str, &[&str]); 18] = [
     ),
     // A change of the node must not compile the suite again.
     ("tests", &["storage", "client", "types"]),
+    ("tests/sim", &["controller", "cluster", "model", "storage", "types"]),
     ("tests/benches", &["tests", "machines", "model", "client", "types"]),
 ];
 

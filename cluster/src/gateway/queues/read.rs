@@ -192,7 +192,9 @@ impl Gateway {
         // A queue gives up on a damaged record. It must wait instead while another replica may have an intact copy.
         let has_other_replica = || {
             let topic = self.broker.topic(log.id().topic.as_str());
-            topic.is_ok_and(|topic| topic.partition(log.id().partition).is_some_and(|state| state.replicas.len() > 1))
+            topic.is_ok_and(|topic| {
+                topic.partition(log.id().partition).is_some_and(|state| state.settled_replicas().len() > 1)
+            })
         };
         let found = match log.read(offset, max_bytes, self.limit(LimitKind::QueueReads)).await {
             Err(error) if error.is_damage() && has_other_replica() => return Err(Error::LeaderUnavailable),

@@ -33,7 +33,7 @@ impl Gateway {
     /// [`crate::TransactionError::NotFound`], [`Error::LeaderUnavailable`].
     pub async fn describe_transaction(&self, id: TransactionId) -> Result<TransactionDescription, Error> {
         let describe = Call::Describe { id, access: self.access(Operation::Describe) };
-        let Reply::Described(mut found) = self.ask(&self.coordinator_of(id)?, describe).await? else {
+        let Reply::Described(mut found) = self.ask(&self.coordinator_of(id).await?, describe).await? else {
             return Err(unexpected());
         };
         Ok(self.visible_parts(found.pop().ok_or_else(unexpected)?))

@@ -226,7 +226,7 @@ impl Gateway {
         number: u32,
         step: TransactionStep,
     ) -> Result<Vec<ProduceResponse>, StepError> {
-        let at = self.coordinator_of(id)?;
+        let at = self.coordinator_of(id).await?;
         let step = self.prepare_step(step).await?;
         let gateway = self.clone();
         to_its_end(async move { gateway.run_step(&at, id, number, step).await }).await
@@ -276,7 +276,7 @@ impl Gateway {
     pub async fn commit_transaction(&self, id: TransactionId, steps: u32) -> Result<CommittedTransaction, Error> {
         self.check_credential()?;
         let commit = Call::Commit { id, access: self.own(), steps };
-        match self.ask(&self.coordinator_of(id)?, commit).await.map_err(with_effects)? {
+        match self.ask(&self.coordinator_of(id).await?, commit).await.map_err(with_effects)? {
             Reply::Ended(ended) => Ok(CommittedTransaction::of(&ended)),
             _ => Err(unexpected()),
         }
@@ -289,7 +289,7 @@ impl Gateway {
     /// [`TransactionError::Committed`], [`TransactionError::NotFound`], [`Error::WriteTimeout`].
     pub async fn abort_transaction(&self, id: TransactionId) -> Result<AbortReason, Error> {
         let abort = Call::Abort { id, access: self.access(Operation::Alter) };
-        match self.ask(&self.coordinator_of(id)?, abort).await {
+        match self.ask(&self.coordinator_of(id).await?, abort).await {
             Ok(Reply::Ended(Ended { reason: Some(reason), .. }))
             | Err(Error::Transaction(TransactionError::Aborted(reason))) => Ok(reason),
             Ok(_) => Err(unexpected()),
@@ -427,7 +427,12 @@ impl Gateway {
         Ok(PartitionRef::new(&topic, PartitionIndex::new(name.partition(topic.partition_count()))))
     }
 
-    fn coordinator_of(&self, id: TransactionId) -> Result<PartitionRef, Error> {
+    async fn coordinator_of(&self, id: TransactionId) -> Result<PartitionRef, Error> {
+        // The cluster's first transaction creates the topic, and this node may not have learned of it yet.
+        if self.broker.topic(TRANSACTIONS_TOPIC).is_err() && !Box::pin(self.broker.logs().confirm_metadata()).await {
+            return Err(Error::LeaderUnavailable);
+        }
+
         let topic = self.broker.topic(TRANSACTIONS_TOPIC).map_err(|_| TransactionError::NotFound)?;
         let index = id.producer.coordinator().filter(|index| topic.partition(*index).is_some());
         Ok(PartitionRef::new(&topic, index.ok_or(TransactionError::NotFound)?))

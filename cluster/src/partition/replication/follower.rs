@@ -199,13 +199,13 @@ impl Follower {
         has_begun: &mut bool,
         mut problem: Option<FollowerProblem>,
     ) -> Result<Infallible, FollowError> {
-        let has_discarded = self.truncate().await?;
+        self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
         let mut permit = if *has_begun { None } else { self.acquire_permit().await? };
 
         let mut known = KnownOffsets::default();
-        let mut lacks_producers = has_discarded || self.partition()?.is_out_of_sync();
+        let mut lacks_producers = self.partition()?.is_out_of_sync();
         loop {
             // Copy the producer state now, because the next fetch may make this replica join the in-sync replicas.
             if lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
@@ -236,8 +236,8 @@ impl Follower {
         Ok(if is_behind { Some(permit.await) } else { None })
     }
 
-    /// Removes the records that the leader does not have. Returns whether the producer state was discarded with them.
-    async fn truncate(&self) -> Result<bool, FollowError> {
+    /// Removes the records that the leader does not have.
+    async fn truncate(&self) -> Result<(), FollowError> {
         let current = self.epoch;
         let verified_epochs = move |log: &mut PartitionLog| {
             log.verify_epochs_at(log.log_end())?;
@@ -270,9 +270,9 @@ impl Follower {
             match self.with_log(None, truncate).await?? {
                 Some(earlier) => epoch = earlier,
                 None if self.partition()?.has_unverifiable_records(log_start) => {
-                    return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+                    return self.with_log(None, move |log| log.begin_at(log_start)).await;
                 }
-                None => return Ok(false),
+                None => return Ok(()),
             }
         }
     }

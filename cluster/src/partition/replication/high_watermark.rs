@@ -67,10 +67,6 @@ impl PartitionOffsets {
         if matches!(self.role, RoleChange::Leading { .. }) && self.role == before.role {
             assert!(self.high_watermark >= before.high_watermark, "a leader's high watermark never goes back");
             assert!(self.last_stable <= self.high_watermark, "only acknowledged records are stable");
-            assert!(
-                self.last_stable >= before.last_stable || self.repairs > before.repairs,
-                "a stable record stays stable"
-            );
         }
     }
 

@@ -49,7 +49,13 @@ impl Partition {
     pub(super) fn has_unverifiable_records(&self, leaders_log_start: Offset) -> bool {
         let own = self.offsets();
         let verified_end = own.high_watermark.max(self.reader.log_start());
-        !own.is_matched && verified_end < own.log_end && own.log_end <= leaders_log_start
+
+        // A leader deletes only acknowledged records, and a replica that can be elected has those.
+        let image = &self.context.metadata.borrow().image;
+        let me = self.context.links.node().node_id;
+        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
+        let is_electable = state.is_none_or(|state| state.in_sync.contains(&me) || state.eligible.contains(&me));
+        !is_electable && !own.is_matched && verified_end < own.log_end && own.log_end <= leaders_log_start
     }
 
     pub(super) fn is_out_of_sync(&self) -> bool {

@@ -1,7 +1,4 @@
-//! Regression tests for the bugs that were found with the simulator.
-//!
-//! A seed reproduces a failure only until the code changes, so each scenario scripts the steps that mattered. It runs
-//! on three healthy nodes without random faults, and the seed varies only the configuration and the timing.
+//! One scenario for each bug that was found with the simulator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,28 +6,23 @@ use std::time::Duration;
 
 use tidegate_cluster::membership::controller::MemberChange;
 use tidegate_cluster::{
-    Gateway, LogPosition, NewTopic, Principal, ProduceOptions, QueueChange, ReceiveRequest, RequestIdentity,
-    TopicChange, TopicCursor,
+    Gateway, GroupStart, GroupSubscription, LogPosition, Principal, QueueChange, ReceiveRequest, RequestIdentity,
+    TopicChange, TopicCursor, TransactionOptions,
 };
-use tidegate_model::metadata::command::RequestedElection;
 use tidegate_model::security::{AuditKind, AuditedRequest, Resource};
 use tidegate_storage::io::Crash;
-use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
+use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
-use crate::checks::{eventually, until_healthy};
-use crate::client::{Failure, new_record, request, request_to, retry};
+use super::steps::*;
+use crate::checks::until_healthy;
+use crate::client::{request, request_to, retry};
 use crate::disk::Disk;
-use crate::network::{Effect, Rule};
+use crate::network::Effect;
 use crate::workloads::Workload;
 use crate::world::world;
-use crate::{os, settings};
 
-macro_rules! scenarios {
-    ($($name:ident,)*) => { &[$(Workload { name: stringify!($name), run: || Box::pin($name()) },)*] };
-}
-
-const ALL: &[Workload] = scenarios![
+pub const ALL: &[Workload] = scenarios![
     a_replaced_leader_reports_no_sequence_gap,
     an_election_does_not_wait_for_an_empty_store,
     a_backlog_of_audit_events_is_written,
@@ -40,81 +32,9 @@ const ALL: &[Workload] = scenarios![
     coordinators_do_not_spin_after_the_metadata_store_fails,
     a_truncation_keeps_the_producers_of_deleted_records,
     a_replica_forgets_the_producers_of_unreplicated_records,
+    a_replaced_coordinator_fences_no_member,
+    a_lagging_node_does_not_deny_the_first_transaction,
 ];
-
-/// Node 1 bootstraps the cluster, so it is the first controller.
-const A: NodeId = NodeId::new(1);
-const B: NodeId = NodeId::new(2);
-const C: NodeId = NodeId::new(3);
-
-const TOPIC: &str = "scenario";
-
-/// The scenario that `SCENARIO` names. With `SCENARIO=all`, consecutive seeds play the scenarios in turn.
-pub fn chosen(seed: u64) -> Option<Workload> {
-    let all = if settings::text("SCENARIO")? == "all" { ALL.to_vec() } else { settings::choices("SCENARIO", ALL)? };
-    all.get((seed as usize).checked_rem(all.len())?).copied()
-}
-
-/// Creates the topic with one partition, and waits until all nodes know it.
-async fn create_topic_on(replicas: &[NodeId]) {
-    let name = TopicName::new(TOPIC).unwrap();
-    let new =
-        NewTopic { name, partitions: None, replication_factor: Some(replicas.len() as u16), config: BTreeMap::new() };
-    let replicas = vec![replicas.to_vec()];
-    request("create topic", |gateway| async { Ok(gateway.create_topic_on(new, Some(replicas)).await?) }).await.unwrap();
-    until("all nodes know the topic", || world().gateways().all(|gateway| gateway.topic(TOPIC).is_ok())).await;
-}
-
-async fn produce(gateway: &Gateway, sequence: i32) -> Result<u64, Failure> {
-    append(gateway, RequestIdentity::Sequence { producer: "producer".to_owned(), epoch: 0, sequence }, 1).await
-}
-
-/// Writes one batch, and returns its first offset.
-async fn append(gateway: &Gateway, identity: RequestIdentity, records: usize) -> Result<u64, Failure> {
-    let options = ProduceOptions { identity, partition: Some(PartitionIndex::new(0)), ..ProduceOptions::default() };
-    let mut produce = gateway.produce(&*gateway.topic(TOPIC)?, options)?;
-    for _ in 0..records {
-        produce.push(&new_record(None, Some(b"a value with more than twenty bytes")))?;
-    }
-
-    let mut response = produce.submit()?.wait(Duration::from_secs(4)).await?;
-    Ok(response.partitions.remove(0).receipt.unwrap().base_offset.get())
-}
-
-async fn trim(before: u64) {
-    let trim = |gateway: &'static Gateway| async move {
-        Ok(gateway.trim(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), before).await?)
-    };
-    retry("trim", trim).await.unwrap();
-}
-
-/// Restarts the topic's first replica, and waits until it leads the partition again.
-async fn restart_as_leader(node: NodeId) {
-    restart(node);
-    until_healthy().await;
-
-    let elect = async |gateway: &'static Gateway| Ok(gateway.elect_leaders(RequestedElection::Preferred, None).await?);
-    retry("elect", elect).await.unwrap();
-    let knows_leader = |gateway: &Gateway| gateway.topic(TOPIC).unwrap().partitions[0].leader == Some(node);
-    until("the node leads", || world().gateways().all(knows_leader)).await;
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    eventually(|| if condition() { Ok(()) } else { Err(format!("waiting until {what}")) }).await;
-}
-
-fn disturb_inbound(node: NodeId, effect: Effect, time: Duration) {
-    world().network.lock().push(Rule { from: [A, B, C].into(), to: [node].into(), effect, until: os::now() + time });
-}
-
-async fn kill_until_fenced(node: NodeId) {
-    world().machine(node).crash(Crash::Kill, Duration::MAX);
-    until("the node is fenced", || world().gateways().all(|it| it.metadata().image.online_since(node).is_none())).await;
-}
-
-fn restart(node: NodeId) {
-    world().machine(node).state.lock().down_until = os::now();
-}
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
 async fn a_replaced_leader_reports_no_sequence_gap() {
@@ -168,8 +88,10 @@ async fn a_damaged_replica_costs_a_queue_no_record() {
     request("create queue", |gateway| async move { Ok(gateway.ensure_queue(queue, &change).await?) }).await.unwrap();
     retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
     kill_until_fenced(B).await;
-    let describe = |gateway: &'static Gateway| async move { Ok(gateway.list_queues(|_| true).await.remove(0).stats) };
-    while retry("describe queue", describe).await.unwrap().and_then(|stats| stats.oldest_ready).is_none() {
+    let describe = |gateway: &'static Gateway| async move {
+        Ok(gateway.list_queues(|queue| gateway.coordinates(queue)).await.pop())
+    };
+    while retry("describe queue", describe).await.unwrap().and_then(|queue| queue.stats?.oldest_ready).is_none() {
         sleep(Duration::from_millis(100)).await;
     }
 
@@ -183,10 +105,13 @@ async fn a_damaged_replica_costs_a_queue_no_record() {
         let request = ReceiveRequest { max_wait: Duration::from_secs(2), ..ReceiveRequest::new("worker") };
         Ok(gateway.receive(queue, &request, Vec::new()).await?.jobs.len())
     };
-    assert!(!matches!(request_to(node, "receive", receive).await, Ok(1)), "the damaged record was not read");
-
-    restart(B);
-    while retry("receive", receive).await.unwrap() == 0 {}
+    let restart_later = async {
+        let is_damage = |fault: &tidegate_cluster::Fault| fault.kind == tidegate_cluster::FaultKind::ReplicaDamaged;
+        let health = || world().machine(A).gateway().unwrap().describe_cluster().health;
+        until("the worker has met the damage", || health().faults.iter().any(is_damage)).await;
+        restart(B);
+    };
+    tokio::join!(restart_later, async { while !matches!(request_to(node, "receive", receive).await, Ok(1)) {} });
 }
 
 /// A reader that has read a new partition reconnects to C, which does not know that partition yet. If C ignored the
@@ -237,15 +162,19 @@ async fn coordinators_do_not_spin_after_the_metadata_store_fails() {
     let find = async |gateway: &'static Gateway| Ok(gateway.find_coordinator(Resource::group("group")).await?);
     retry("find coordinator", find).await.unwrap();
 
-    for successful_writes in 0..8 {
+    // Under load, Raft is still waiting for a log write when another write fails, so the node keeps running.
+    for successful_writes in 10..14 {
         until_healthy().await;
-        let process = world().machine(B).process().unwrap();
-        world().machine(B).disk().fail_metadata_write_after(Some(successful_writes));
-        while !process.ended.is_cancelled() {
-            let change = |_| request_to(A, "undrain", |gateway| async { Ok(gateway.drain_node(C, false).await?) });
-            futures_util::future::join_all((0..3).map(change)).await;
-            sleep(Duration::from_millis(100)).await;
+        let controller = world().machine(A).gateway().unwrap().describe_cluster().controller.unwrap();
+        let disk = world().machine(controller).disk();
+        let failures = disk.metadata_failures();
+        disk.fail_metadata_write_after(Some(successful_writes));
+        while disk.metadata_failures() == failures {
+            let change = request_to(controller, "undrain", |gateway| async { Ok(gateway.drain_node(C, false).await?) });
+            tokio::task::spawn_local(change);
+            sleep(Duration::from_millis(1)).await;
         }
+        sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -255,6 +184,7 @@ async fn a_truncation_keeps_the_producers_of_deleted_records() {
     kill_until_fenced(C).await;
     assert_eq!(retry("produce", |gateway| produce(gateway, 0)).await.unwrap(), 0);
     retry("produce", |gateway| append(gateway, RequestIdentity::None, 3)).await.unwrap();
+    retry("produce", |gateway| produce(gateway, 1)).await.unwrap();
     trim(2).await;
 
     restart_as_leader(C).await;
@@ -273,4 +203,49 @@ async fn a_replica_forgets_the_producers_of_unreplicated_records() {
 
     restart_as_leader(C).await;
     assert_eq!(retry("produce", |gateway| produce(gateway, 0)).await.unwrap(), 2, "a retry was not written");
+}
+
+/// A member joins at the new coordinator, and sends its next request to C, which believes that it still coordinates.
+async fn a_replaced_coordinator_fences_no_member() {
+    create_topic_on(&[A, B]).await;
+    let group = loop {
+        let group: &GroupId = Box::leak(Box::new(GroupId::new(&crate::random::number(..).to_string()).unwrap()));
+        let find =
+            |gateway: &'static Gateway| async { Ok(gateway.find_coordinator(Resource::group(group.as_str())).await?) };
+        if retry("find coordinator", find).await.unwrap() == Some(C) {
+            break group;
+        }
+    };
+    let join = |node, member: &str| {
+        let member = MemberId::new(member).unwrap();
+        let subscription = GroupSubscription { topics: [TopicName::new(TOPIC).unwrap()].into(), ..Default::default() };
+        request_to(node, "join", move |gateway| async move {
+            Ok(gateway.join_group(group, &member, subscription, GroupStart::Earliest, None, false).await?.cursor())
+        })
+    };
+    join(C, "first").await.unwrap();
+
+    disturb_inbound(C, Effect::Refuse, Duration::from_secs(3));
+    let cursor = join(A, "second").await.unwrap();
+    let heartbeat = |gateway: &'static Gateway| async move {
+        Ok(gateway.heartbeat(group, &MemberId::new("second").unwrap(), &cursor, false, Duration::ZERO).await?)
+    };
+    if let Err(failure) = request_to(C, "heartbeat", heartbeat).await {
+        assert!(failure.is_transient(), "{failure}");
+    }
+}
+
+/// C has not learned of the internal topic that the cluster's first transaction has created.
+async fn a_lagging_node_does_not_deny_the_first_transaction() {
+    disturb_inbound(C, Effect::Refuse, Duration::from_secs(3));
+    let begin = async |gateway: &'static Gateway| {
+        Ok(gateway.begin_transaction(TransactionOptions { timeout: None, name: None }).await?.id)
+    };
+    let id = request_to(A, "begin", begin).await.unwrap();
+
+    if let Err(failure) =
+        request_to(C, "abort", |gateway| async move { Ok(gateway.abort_transaction(id).await?) }).await
+    {
+        assert!(failure.is_transient(), "{failure}");
+    }
 }

@@ -1,0 +1,27 @@
+//! Scripted tests that run in the simulator.
+//!
+//! A seed reproduces a failure only until the code changes, so each scenario scripts the steps that mattered. It runs
+//! on three healthy nodes without random faults, and the seed varies only the configuration and the timing.
+
+macro_rules! scenarios {
+    ($($name:ident,)*) => { &[$(Workload { name: stringify!($name), run: || Box::pin($name()) },)*] };
+}
+
+mod regressions;
+mod steps;
+
+use crate::settings;
+use crate::workloads::Workload;
+
+const ALL: &[&[Workload]] = &[regressions::ALL];
+
+/// The scenarios that `SCENARIO` names.
+pub fn selected() -> Option<Vec<Workload>> {
+    settings::choices("SCENARIO", &ALL.concat())
+}
+
+/// Consecutive seeds play the selected scenarios in turn.
+pub fn chosen(seed: u64) -> Option<Workload> {
+    let selected = selected()?;
+    selected.get((seed as usize).checked_rem(selected.len())?).copied()
+}

@@ -1,0 +1,83 @@
+//! The steps that several scenarios use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidegate_cluster::{Gateway, NewTopic, ProduceOptions, RequestIdentity};
+use tidegate_model::metadata::command::RequestedElection;
+use tidegate_storage::io::Crash;
+use tidegate_types::{NodeId, PartitionIndex, TopicName};
+
+use crate::checks::{eventually, until_healthy};
+use crate::client::{Failure, new_record, request, retry};
+use crate::network::{Effect, Rule};
+use crate::os;
+use crate::world::world;
+
+/// Node 1 bootstraps the cluster, so it is the first controller.
+pub const A: NodeId = NodeId::new(1);
+pub const B: NodeId = NodeId::new(2);
+pub const C: NodeId = NodeId::new(3);
+
+pub const TOPIC: &str = "scenario";
+
+/// Creates the topic with one partition, and waits until all nodes know it.
+pub async fn create_topic_on(replicas: &[NodeId]) {
+    let name = TopicName::new(TOPIC).unwrap();
+    let new =
+        NewTopic { name, partitions: None, replication_factor: Some(replicas.len() as u16), config: BTreeMap::new() };
+    let replicas = vec![replicas.to_vec()];
+    request("create topic", |gateway| async { Ok(gateway.create_topic_on(new, Some(replicas)).await?) }).await.unwrap();
+    until("all nodes know the topic", || world().gateways().all(|gateway| gateway.topic(TOPIC).is_ok())).await;
+}
+
+pub async fn produce(gateway: &Gateway, sequence: i32) -> Result<u64, Failure> {
+    append(gateway, RequestIdentity::Sequence { producer: "producer".to_owned(), epoch: 0, sequence }, 1).await
+}
+
+/// Writes one batch, and returns its first offset.
+pub async fn append(gateway: &Gateway, identity: RequestIdentity, records: usize) -> Result<u64, Failure> {
+    let options = ProduceOptions { identity, partition: Some(PartitionIndex::new(0)), ..ProduceOptions::default() };
+    let mut produce = gateway.produce(&*gateway.topic(TOPIC)?, options)?;
+    for _ in 0..records {
+        produce.push(&new_record(None, Some(b"a value with more than twenty bytes")))?;
+    }
+
+    let mut response = produce.submit()?.wait(Duration::from_secs(4)).await?;
+    Ok(response.partitions.remove(0).receipt.unwrap().base_offset.get())
+}
+
+pub async fn trim(before: u64) {
+    let trim = |gateway: &'static Gateway| async move {
+        Ok(gateway.trim(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), before).await?)
+    };
+    retry("trim", trim).await.unwrap();
+}
+
+/// Restarts the topic's first replica, and waits until it leads the partition again.
+pub async fn restart_as_leader(node: NodeId) {
+    restart(node);
+    until_healthy().await;
+
+    let elect = async |gateway: &'static Gateway| Ok(gateway.elect_leaders(RequestedElection::Preferred, None).await?);
+    retry("elect", elect).await.unwrap();
+    let knows_leader = |gateway: &Gateway| gateway.topic(TOPIC).unwrap().partitions[0].leader == Some(node);
+    until("the node leads", || world().gateways().all(knows_leader)).await;
+}
+
+pub async fn until(what: &str, condition: impl Fn() -> bool) {
+    eventually(|| if condition() { Ok(()) } else { Err(format!("waiting until {what}")) }).await;
+}
+
+pub fn disturb_inbound(node: NodeId, effect: Effect, time: Duration) {
+    world().network.lock().push(Rule { from: [A, B, C].into(), to: [node].into(), effect, until: os::now() + time });
+}
+
+pub async fn kill_until_fenced(node: NodeId) {
+    world().machine(node).crash(Crash::Kill, Duration::MAX);
+    until("the node is fenced", || world().gateways().all(|it| it.metadata().image.online_since(node).is_none())).await;
+}
+
+pub fn restart(node: NodeId) {
+    world().machine(node).state.lock().down_until = os::now();
+}
