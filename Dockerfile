@@ -23,10 +23,11 @@ COPY server/Cargo.toml server/
 COPY server/allocator/Cargo.toml server/allocator/
 COPY tests/Cargo.toml tests/
 COPY tests/benches/Cargo.toml tests/benches/
+COPY tests/sim/Cargo.toml tests/sim/
 # Cargo reads no manifest without a source beside it.
 RUN for crate in types storage cluster cluster/controller cluster/machines cluster/model \
         api api/admin api/kafka api/kafka/handlers api/listener client client/transfer client/cli \
-        server server/allocator tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+        server server/allocator tests tests/benches tests/sim; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && .ci/setup rocksdb
 
 COPY . .

@@ -178,6 +178,8 @@ impl KvEngine for Disk {
         metadata.writes_until_failure = metadata.writes_until_failure.and_then(|writes| writes.checked_sub(1));
         if fails {
             metadata.failures += 1;
+            drop(metadata);
+            sleep(random::millis(..30));
             return Err(Error::Kv("injected failure".to_owned()));
         }
         apply(&mut metadata.current, batch.clone());

@@ -1,12 +1,11 @@
-//! Recovery when a node restarts with an old copy of its data directory, with corrupt data, or with a gap in its
-//! history, and when a majority of the nodes is lost.
+//! Recovery when a node restarts with an old copy of its data directory or with corrupt data, and when a majority
+//! of the nodes is lost.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::http::{Request, metric};
 use tidegate_tests::nodes::Nodes;
@@ -29,33 +28,6 @@ fn saved_generations(nodes: &Nodes, node: u8) -> Option<BTreeMap<String, u64>> {
     let generations: BTreeMap<String, Value> =
         serde_json::Deserializer::from_str(&text[start..]).into_iter().next()?.ok()?;
     generations.into_iter().map(|(store, generation)| Some((store, generation["count"].as_u64()?))).collect()
-}
-
-/// The logs of the leader are put back from a copy. It starts with one other node, while the third stays away at first.
-#[test]
-fn older_logs_of_one_node_lose_nothing() {
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
-    write_all(&nodes, 2, 0..3);
-    nodes.snapshot(1).unwrap();
-    nodes.healthy().unwrap();
-    write_all(&nodes, 2, 3..10);
-    nodes.same_metadata().unwrap();
-
-    nodes.kill_all().unwrap();
-    let store = nodes.data(1).join("metadata");
-    let current_store = nodes.data(1).with_extension("metadata");
-    fs::rename(&store, &current_store).unwrap();
-    nodes.restore(1).unwrap();
-    fs::remove_dir_all(&store).unwrap();
-    fs::rename(&current_store, &store).unwrap();
-
-    nodes.start(1).unwrap();
-    nodes.start(2).unwrap();
-    assert_eq!(values(&nodes, 1, "t"), (0..10).collect::<Vec<_>>());
-    nodes.start_all().unwrap();
-    shift(&nodes, "t", &[&[1, 2, 3]]);
-    assert_eq!(values(&nodes, 1, "t"), (0..10).collect::<Vec<_>>());
 }
 
 /// The restored node led the partition and the quorum. The second node went down after the copy, and the metadata had
@@ -124,155 +96,6 @@ fn older_copies_of_all_nodes_elect_a_controller() {
     assert_eq!(values(&nodes, 1, "t"), [1, 2, 3]);
 }
 
-/// The older copy and a node that has missed the same changes are a majority. The third node starts a moment after
-/// them.
-#[test]
-fn an_older_copy_and_a_lagging_voter_elect_no_controller() {
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
-    write_all(&nodes, 1, 0..3);
-    nodes.snapshot(2).unwrap();
-    nodes.healthy().unwrap();
-    nodes.kill(1).unwrap();
-    write_all(&nodes, 2, 3..10);
-
-    nodes.kill_all().unwrap();
-    nodes.restore(2).unwrap();
-    nodes.start_all().unwrap();
-    assert_eq!(values(&nodes, 1, "t"), (0..10).collect::<Vec<_>>());
-    nodes.same_metadata().unwrap();
-}
-
-/// The list of epochs of the first replica says that its last record is of a later epoch.
-#[test]
-fn a_wrong_epoch_wins_no_election() {
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
-    write_all(&nodes, 1, 0..3);
-    shift(&nodes, "t", &[&[2, 1, 3]]);
-    shift(&nodes, "t", &[&[1, 2, 3]]);
-    let epoch = must(&nodes, 1, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["leader_epoch"].take();
-
-    nodes.kill_all().unwrap();
-    fs::write(nodes.data(1).join("t-0/leader-epoch-checkpoint"), format!("0\n1\n{epoch} 0\n")).unwrap();
-    nodes.start(1).unwrap();
-    nodes.start(2).unwrap();
-    assert_eq!(fault(&nodes, 2, "replica-damaged")["node_id"], 1);
-
-    nodes.start_all().unwrap();
-    write_all(&nodes, 1, 3..4);
-    assert_eq!(values(&nodes, 1, "t"), [0, 1, 2, 3]);
-}
-
-/// The last batch of the leader has a later epoch than it was written in. A new replica does not take it.
-#[test]
-fn a_wrong_epoch_is_not_copied() {
-    /// The position of the leader epoch in a batch.
-    const EPOCH_AT: u64 = 12;
-    let nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1, 2]], &json!({}));
-    write_all(&nodes, 1, 0..1);
-    shift(&nodes, "t", &[&[2, 1]]);
-    shift(&nodes, "t", &[&[1, 2]]);
-
-    let epoch = must(&nodes, 1, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["leader_epoch"].as_u64().unwrap();
-    let segment = |node| nodes.data(node).join("t-0/00000000000000000000.log");
-    let file = fs::File::options().write(true).open(segment(1)).unwrap();
-    file.write_all_at(&u32::try_from(epoch).unwrap().to_be_bytes(), EPOCH_AT).unwrap();
-
-    shift(&nodes, "t", &[&[1, 2, 3]]);
-    assert_eq!(fs::read(segment(3)).unwrap()[..16], fs::read(segment(2)).unwrap()[..16]);
-}
-
-/// Node 3 stops at the end of an epoch. Compaction removes the records on both sides of that end, and node 4 copies the
-/// log and leads.
-#[test]
-fn a_copy_of_a_compacted_log_knows_where_epochs_end() {
-    let mut nodes = Nodes::new(4).unwrap();
-    nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
-    let config = json!({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "min.insync.replicas": "1"});
-    place(&nodes, "t", &[&[3, 1]], &config);
-    let send =
-        |nodes: &Nodes| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"key": "k", "value": 1}]}));
-    (0..3).for_each(|_| _ = send(&nodes));
-    nodes.signal(3, Signal::TERM).unwrap();
-    nodes.ended(3).unwrap();
-
-    // Compaction keeps the last batch of a segment, so the border must be within one.
-    (0..3).for_each(|_| _ = send(&nodes));
-    must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"config": {"segment.ms": "100"}}));
-    let is_compacted = || {
-        send(&nodes);
-        must(&nodes, 1, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null)["records"][0]["offset"]
-            .as_u64()
-            .filter(|it| *it > 4)
-    };
-    nodes.until("the border is compacted", is_compacted).unwrap();
-    must(
-        &nodes,
-        1,
-        "POST",
-        "/v1/reassignments",
-        &json!({"partitions": [{"topic": "t", "partition": 0, "replicas": [4, 3]}]}),
-    );
-    nodes
-        .shows(1, "/v1/topics/t", |topic| {
-            topic["partitions"][0]["in_sync_replicas"].as_array().is_some_and(|it| it.len() == 2)
-        })
-        .unwrap();
-    must(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null);
-    nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["leader"] == 4).unwrap();
-    must(&nodes, 1, "POST", "/v1/nodes/1/undrain", &Value::Null);
-
-    nodes.start_all().unwrap();
-    nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["replicas"] == json!([4, 3])).unwrap();
-}
-
-/// The controller stays up, and finds that a follower has lost entries which it had acknowledged.
-#[test]
-fn an_older_copy_of_a_follower_ends_no_other_node() {
-    let mut nodes = Nodes::new(3).unwrap();
-    let [restored, other] = others(nodes.start_all().unwrap());
-    nodes.snapshot(restored).unwrap();
-    place(&nodes, "t", &[&[restored, other]], &json!({}));
-    write_all(&nodes, other, 0..3);
-
-    nodes.kill(restored).unwrap();
-    nodes.restore(restored).unwrap();
-    nodes.start_all().unwrap();
-    nodes.same_metadata().unwrap();
-    shift(&nodes, "t", &[&[restored, other]]);
-    assert_eq!(values(&nodes, restored, "t"), [0, 1, 2]);
-}
-
-/// One restarted replica of two does not lead on its own word. Health names the other node, and a person can go on
-/// without it.
-#[test]
-fn one_restarted_replica_waits_for_a_second_replica() {
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1, 2]], &json!({}));
-    write_all(&nodes, 1, 0..3);
-    nodes.kill_all().unwrap();
-    nodes.start(1).unwrap();
-    nodes.start(3).unwrap();
-    nodes
-        .until("health names node 2", || {
-            (fault(&nodes, 3, "no-leader")["detail"] == "the leader election waits for node 2").then_some(())
-        })
-        .unwrap();
-    let refused = nodes.at.call(
-        3,
-        "POST",
-        "/v1/topics/t/records?acks=leader&timeout_ms=2000",
-        &json!({"records": [{"value": 3}]}),
-    );
-    assert_eq!(refused.unwrap().code(), "leader-unavailable");
-
-    assert_eq!(command(&nodes, 3, "partition elect t 0 --unclean").0, 0);
-    nodes.start_all().unwrap();
-    assert_eq!(values(&nodes, 3, "t"), [0, 1, 2]);
-}
-
 /// The leader's damage is found by a read, and a follower's by the scan. Both replicas are re-replicated.
 #[test]
 fn wrong_bytes_are_repaired() {
@@ -300,56 +123,6 @@ fn wrong_bytes_are_repaired() {
     }
     shift(&nodes, "t", &[&[2, 1, 3]]);
     assert_eq!(values(&nodes, 2, "t"), written);
-}
-
-/// The leader removes a value and its tombstone while a follower is down.
-#[test]
-fn a_replica_that_has_missed_a_tombstone_forgets_the_key() {
-    let mut nodes = Nodes::new(3).unwrap();
-    nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
-    let config = json!({"cleanup.policy": "compact", "delete.retention.ms": "1", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"});
-    place(&nodes, "t", &[&[1, 2, 3]], &config);
-    let send =
-        |nodes: &Nodes, record: Value| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [record]}));
-    let has_key = |nodes: &Nodes, node| {
-        must(nodes, node, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null)
-            .to_string()
-            .contains("anna")
-    };
-    send(&nodes, json!({"key": "anna", "value": "secret"}));
-
-    nodes.signal(3, Signal::TERM).unwrap();
-    nodes.ended(3).unwrap();
-    send(&nodes, json!({"key": "anna", "tombstone": true}));
-    let is_gone = || {
-        send(&nodes, json!({"key": "other", "value": 1}));
-        (!has_key(&nodes, 1)).then_some(())
-    };
-    nodes.until("the tombstone is removed", is_gone).unwrap();
-
-    nodes.start_all().unwrap();
-    shift(&nodes, "t", &[&[3, 1, 2]]);
-    assert!(!has_key(&nodes, 3));
-}
-
-/// The batch of the first request is deleted before the partition moves.
-#[test]
-fn a_new_replica_knows_the_idempotency_keys_of_its_leader() {
-    let nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1]], &json!({}));
-    let request = Request::json("/v1/topics/t/records", json!({"records": [{"value": 1}]}).to_string())
-        .header("idempotency-key", "k");
-    let send = || {
-        nodes
-            .until("it is written", || request.send(nodes.at.client(3)).ok().filter(|response| response.status == 200))
-            .unwrap()
-    };
-    send();
-
-    must(&nodes, 1, "POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 1}));
-    shift(&nodes, "t", &[&[2]]);
-    send();
-    assert_eq!(must(&nodes, 2, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"], 1);
 }
 
 /// Each request is sent again after each change, in each form of body. The records with keys spread over all

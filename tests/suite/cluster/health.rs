@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::disk::{ChangedSyncs, Disk};
 use tidegate_tests::live::{Socket, Stream};
-use tidegate_tests::nodes::{Network, Nodes};
+use tidegate_tests::nodes::Nodes;
 
-use super::{call, command, fault, must, others, place, shift, values, write};
+use super::{call, command, fault, must, others, place, values, write};
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over() {
@@ -40,31 +39,6 @@ fn a_node_whose_metadata_store_fails_ends() {
     drop(errors);
     nodes.start_all().unwrap();
     nodes.same_metadata().unwrap();
-}
-
-/// Both ends reach the controller.
-#[test]
-fn one_end_of_a_cut_link_leaves_the_service() {
-    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
-    let controller = nodes.start_all().unwrap();
-    let [one, other] = others(controller);
-    place(&nodes, "t", &[&[one, other, controller]], &json!({}));
-
-    nodes.network(|network| network.cut(one, other)).unwrap();
-    let has_left = |node: &u8| {
-        nodes
-            .at
-            .call(*node, "GET", "/v1/topics", &Value::Null)
-            .is_ok_and(|response| response.code() == "node-lease-expired")
-    };
-    let left = nodes.until("one node has left", || (1..=3).find(has_left)).unwrap();
-    for node in others(left) {
-        must(&nodes, node, "POST", "/v1/topics/t/records", &json!({"records": [{"value": node}]}));
-    }
-
-    nodes.network(|network| *network = Network::default()).unwrap();
-    nodes.healthy().unwrap();
-    nodes.shows(left, "/v1/cluster", |cluster| cluster["health"]["status"] == "healthy").unwrap();
 }
 
 #[test]
@@ -113,75 +87,6 @@ fn writes_to_an_offline_partition_leave_room_for_others() {
     };
     nodes.until("a write is refused", send).unwrap();
     must(&nodes, 1, "POST", "/v1/topics/well/records", &body);
-}
-
-/// The new leader has all records, but cannot acknowledge new ones.
-#[test]
-fn the_last_of_two_replicas_serves_reads() {
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[3, 2]], &json!({}));
-    (0..3).for_each(|n| write(&nodes, 3, "t", &json!(n)));
-    nodes.kill(3).unwrap();
-
-    assert_eq!(fault(&nodes, 1, "not-enough-replicas")["topic"], "t");
-    // The follower may not have heard that the last record was acknowledged.
-    let page = must(&nodes, 1, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null);
-    assert_eq!([&page["records"][0]["value"], &page["records"][1]["value"]], [0, 1]);
-    assert_eq!(
-        call(&nodes, 1, "PUT", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}})).code(),
-        "topic-differs"
-    );
-}
-
-/// The only replica left has restarted, and has forgotten that the last commit was acknowledged.
-#[test]
-fn the_last_of_two_coordinators_returns_no_older_commit() {
-    const OFFSETS: &str = "/v1/groups/g/offsets";
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[1]], &json!({}));
-    (0..2).for_each(|n| write(&nodes, 1, "t", &json!(n)));
-    let commit = |next: u64| {
-        must(&nodes, 1, "PUT", OFFSETS, &json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": next}]}))
-    };
-    commit(1);
-
-    // Otherwise the controller would give the topic three replicas again.
-    must(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null);
-    shift(&nodes, "__consumer_offsets", &[&[3_u8, 2][..]; 50]);
-    commit(2);
-
-    nodes.kill_all().unwrap();
-    nodes.start(1).unwrap();
-    nodes.start(2).unwrap();
-    nodes.shows(2, "/readyz", |_| true).unwrap();
-    nodes.shows(2, "/v1/cluster", |cluster| cluster["offline_partitions"] == 50).unwrap();
-    let partitions =
-        Vec::from_iter((0..50).map(|partition| json!({"topic": "__consumer_offsets", "partition": partition})));
-    must(&nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": partitions}));
-    fault(&nodes, 1, "not-enough-replicas");
-    let response = nodes.at.call(1, "GET", OFFSETS, &Value::Null).unwrap();
-    assert!(response.status == 503 || response.json()["offsets"][0]["next_offset"] == 2, "{}", response.text());
-}
-
-/// A heartbeat lists only the worst faults of its node.
-#[test]
-fn all_nodes_count_the_same_faults() {
-    const PARTITIONS: usize = 120;
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[3_u8][..]; PARTITIONS], &json!({}));
-    nodes.kill(3).unwrap();
-    for partition in 0..PARTITIONS {
-        std::fs::write(nodes.data(3).join(format!("t-{partition}/partition.metadata")), "damaged").unwrap();
-    }
-
-    nodes.start(3).unwrap();
-    let has_all = |cluster: &Value| {
-        let mut listed = cluster["health"]["faults"].as_array().into_iter().flatten();
-        cluster["health"]["fault_count"] == PARTITIONS && listed.all(|fault| fault["code"] == "partition-offline")
-    };
-    for node in 1..=3 {
-        nodes.shows(node, "/v1/cluster", has_all).unwrap();
-    }
 }
 
 /// Streams and members that begin before and during the outage get the other partition, and then the rest of both, each
@@ -262,17 +167,6 @@ fn live_readers_go_on_beside_a_closed_log() {
     let mut stream = Stream::open(nodes.at.client(1), "/v1/topics/t/stream", "").unwrap();
     must(&nodes, 1, "POST", "/v1/topics/t/partitions/1/records", &json!({"records": [{"value": "new"}]}));
     assert_eq!(next_values(1, || stream.frame()), ["new"]);
-}
-
-/// Without a majority the dead nodes are never fenced.
-#[test]
-fn health_names_silent_nodes_and_a_missing_controller() {
-    let mut nodes = Nodes::running(3).unwrap();
-    [2, 3].into_iter().for_each(|node| nodes.signal(node, Signal::STOP).unwrap());
-    fault(&nodes, 1, "no-controller");
-    let names_both = || fault(&nodes, 1, "node-unresponsive")["detail"] == "this node gets no response from nodes 2, 3";
-    nodes.until("health names both nodes", || names_both().then_some(())).unwrap();
-    nodes.kill_all().unwrap();
 }
 
 /// Reads frames until they have had `count` records. No error and no gap may come before.

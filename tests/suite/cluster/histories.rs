@@ -12,20 +12,6 @@ fn no_acknowledged_record_is_lost() {
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn records_survive_bad_links_and_disks() {
-    let events = [Event::CutIncoming, Event::Latency, Event::StalledDisk, Event::PowerCutOneDown];
-    histories::run(&Plan { hold: Duration::from_secs(3), ..Plan::once(&events) }).unwrap();
-}
-
-#[test]
-#[ignore = "make test-long"]
-fn records_survive_a_node_that_is_wrong() {
-    let events = [Event::RestoreAll, Event::LongAbsence, Event::ExchangedAddresses];
-    histories::run(&Plan { hold: Duration::from_secs(3), has_accounts: true, ..Plan::once(&events) }).unwrap();
-}
-
-#[test]
 fn records_survive_a_kill_and_a_cut() {
     histories::run(&Plan { hold: Duration::from_secs(3), ..Plan::once(&[Event::Kill, Event::CutOff]) }).unwrap();
 }

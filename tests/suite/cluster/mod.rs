@@ -4,7 +4,6 @@ mod any_node;
 mod damage;
 mod dev;
 mod gaps;
-mod groups;
 mod health;
 mod histories;
 mod joins;
@@ -21,7 +20,7 @@ mod stats;
 mod unknown_end;
 
 use serde_json::{Value, json};
-use tidegate_tests::campaigns::failover::load::{self, Load};
+use tidegate_tests::campaigns::failover::load;
 use tidegate_tests::campaigns::failover::{self, Fault};
 use tidegate_tests::http::Answer;
 use tidegate_tests::nodes::Nodes;
@@ -134,61 +133,8 @@ fn others(node: u8) -> [u8; 2] {
     [node % 3 + 1, (node + 1) % 3 + 1]
 }
 
-/// `make faults` does each of these 100 times, and measures them.
+/// `make faults` does this 100 times, also with other faults, and measures the outages.
 #[test]
 fn a_killed_node_is_survived() {
     failover::run(Fault::Kill, 3).unwrap();
-}
-
-#[test]
-fn a_paused_node_is_survived() {
-    failover::run(Fault::Pause, 1).unwrap();
-}
-
-#[test]
-fn a_node_that_is_cut_off_is_survived() {
-    failover::run(Fault::Partition, 1).unwrap();
-}
-
-/// A controller that can call the other nodes, but gets no calls, does not fence them. They elect another one.
-#[test]
-fn a_controller_that_gets_no_calls_steps_aside() {
-    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
-    let controller = nodes.start_all().unwrap();
-    let others = [controller % 3 + 1, (controller + 1) % 3 + 1];
-    must(&nodes, controller, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
-    nodes.network(|network| network.blocked.extend(others.map(|other| [other, controller]))).unwrap();
-    nodes
-        .shows(others[0], "/v1/cluster", |cluster| others.iter().any(|other| cluster["controller"] == *other))
-        .unwrap();
-    write(&nodes, others[0], "t", &json!(1));
-}
-
-/// After all nodes were killed, and started in any order, they have the same metadata, and every partition has a leader
-/// and all replicas.
-#[test]
-#[ignore = "make test-long"]
-fn all_nodes_are_killed_and_started_in_every_order() {
-    let mut nodes = Nodes::running(3).unwrap();
-    let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
-    let orders = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
-    for [first, second, third] in orders {
-        load.progresses(&nodes).unwrap();
-        // If one died earlier and was fenced, it could not start with only one other.
-        nodes.kill_all().unwrap();
-        nodes.start(first).unwrap();
-        let is_waiting =
-            |response: &Answer| response.code() == "starting" && response.text().contains("without a majority");
-        nodes
-            .until("one node alone waits", || {
-                nodes.at.call(first, "GET", "/readyz", &Value::Null).ok().filter(is_waiting)
-            })
-            .unwrap();
-        nodes.start(second).unwrap();
-        nodes.shows(second, "/readyz", |_| true).unwrap();
-        nodes.start(third).unwrap();
-        nodes.healthy().unwrap();
-    }
-    load.check(&nodes, 1).unwrap();
-    nodes.same_metadata().unwrap();
 }

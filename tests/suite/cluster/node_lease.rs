@@ -1,15 +1,12 @@
-//! A node serves requests only while the voters renew its lease. Slow disks and elections do not make the lease expire.
-
-use std::time::{Duration, Instant};
+//! A node serves requests only while the voters renew its lease.
 
 use serde_json::{Value, json};
-use tidegate_tests::disk::ChangedSyncs;
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::Request;
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::{Network, Nodes};
 
-use super::{call, fault, must, others, place, values, write};
+use super::{fault, must, others, place, values, write};
 
 const RECORDS: &str = "/v1/topics/t/partitions/0/records";
 
@@ -94,89 +91,4 @@ fn a_revoked_key_works_on_no_node() {
     let refused =
         || thief.call("GET", "/v1/topics", &Value::Null).ok().filter(|response| [401, 503].contains(&response.status));
     nodes.until("the key is refused", refused).unwrap();
-}
-
-/// A read after the end has to know the current leader. A new topic is used through another node at once.
-#[test]
-fn reads_write_no_metadata() {
-    let nodes = Nodes::running(3).unwrap();
-    let version = || must(&nodes, 1, "GET", "/v1/cluster", &Value::Null)["metadata_version"].as_u64().unwrap();
-    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({}));
-    let before = version();
-    for node in (1..=3).cycle().take(60) {
-        assert_eq!(
-            call(&nodes, node, "GET", &format!("{RECORDS}?offset=1000"), &Value::Null).code(),
-            "offset-out-of-range"
-        );
-    }
-    assert!(version() - before < 30, "each read has written an entry");
-}
-
-/// Each sync on each node takes longer than an election may. The cluster changes its metadata, and elects another
-/// controller.
-#[test]
-fn slow_is_not_dead() {
-    let mut nodes = Nodes::new(3).unwrap();
-    let controller = nodes.start_all().unwrap();
-    let [other, _] = others(controller);
-    must(&nodes, other, "PUT", "/v1/topics/t", &json!({}));
-    let slow: Option<Vec<_>> =
-        (1..=3).map(|node| ChangedSyncs::slow(nodes.pid(node), Duration::from_millis(900))).collect();
-    let Some(_slow) = slow else { return };
-
-    must(&nodes, other, "PATCH", "/v1/topics/t", &json!({"config": {"retention.ms": "1000000"}}));
-    nodes.kill(controller).unwrap();
-    must(&nodes, other, "PATCH", "/v1/topics/t", &json!({"config": {"retention.ms": "2000000"}}));
-}
-
-/// Small records go through the journal, and large ones do not.
-#[test]
-fn an_acknowledgement_waits_for_the_sync_of_each_follower() {
-    const DELAY: Duration = Duration::from_millis(700);
-    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
-    nodes.start_all().unwrap();
-    place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
-    write(&nodes, 1, "t", &json!("first"));
-    let Some(_slow) = ChangedSyncs::slow(nodes.pid(2), DELAY) else { return };
-
-    for bytes in [10, 200_000] {
-        let start = Instant::now();
-        write(&nodes, 1, "t", &json!("x".repeat(bytes)));
-        assert!(start.elapsed() >= DELAY, "{bytes} bytes were acknowledged before the follower had synced them");
-    }
-}
-
-/// The old leader can call the others, and so renews its lease. It gets no metadata any more.
-#[test]
-fn a_replaced_leader_misses_no_acknowledged_record() {
-    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
-    let controller = nodes.start_all().unwrap();
-    let [replaced, other] = others(controller);
-    place(&nodes, "t", &[&[replaced, controller, other]], &json!({}));
-    write(&nodes, controller, "t", &json!("first"));
-
-    nodes.network(|network| network.blocked.extend([[controller, replaced], [other, replaced]])).unwrap();
-    let is_fenced = |node| nodes.log(node).contains(&format!("node {replaced} is fenced"));
-    nodes.until("the leader is fenced", || (is_fenced(controller) || is_fenced(other)).then_some(())).unwrap();
-    write(&nodes, controller, "t", &json!("second"));
-
-    let read = nodes.at.call(replaced, "GET", &format!("{RECORDS}?offset=0"), &Value::Null).unwrap();
-    assert!(read.status == 503 || read.text().contains("second"), "{}", read.text());
-}
-
-/// The others cannot tell a killed node from one whose firewall refuses connections.
-#[test]
-fn no_commit_is_called_visible_during_the_lease_of_a_fenced_node() {
-    let mut nodes = Nodes::new(3).unwrap();
-    nodes.set_all("broker.session.timeout.ms", "60000");
-    let controller = nodes.start_all().unwrap();
-    let [killed, other] = others(controller);
-    place(&nodes, "t", &[&[killed, controller, other]], &json!({}));
-    let at = nodes.at;
-    let body = json!({"produce": [{"topic": "t", "records": [{"value": 1}]}]});
-    let commit = || at.call(controller, "POST", "/v1/transactions/execute", &body).ok()?.json()["visible"].as_bool();
-    nodes.until("a visible commit", || commit().filter(|is_visible| *is_visible)).unwrap();
-
-    nodes.kill(killed).unwrap();
-    assert!((0..5).all(|_| !nodes.until("a commit", commit).unwrap()));
 }

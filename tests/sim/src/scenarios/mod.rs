@@ -7,13 +7,27 @@ macro_rules! scenarios {
     ($($name:ident,)*) => { &[$(Workload { name: stringify!($name), run: || Box::pin($name()) },)*] };
 }
 
+mod damage;
+mod failover;
+mod health;
+mod leader_epochs;
 mod regressions;
+mod replication;
 mod steps;
 
 use crate::settings;
 use crate::workloads::Workload;
 
-const ALL: &[&[Workload]] = &[regressions::ALL];
+const ALL: &[&[Workload]] = &[
+    failover::ALL,
+    health::ALL,
+    damage::ALL,
+    leader_epochs::ALL,
+    regressions::ALL,
+    replication::failures::ALL,
+    replication::forwarding::ALL,
+    replication::progress::ALL,
+];
 
 /// The scenarios that `SCENARIO` names.
 pub fn selected() -> Option<Vec<Workload>> {

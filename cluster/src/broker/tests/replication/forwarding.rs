@@ -22,37 +22,6 @@ async fn a_node_with_old_metadata_finds_the_new_leader() {
     cluster.stop().await;
 }
 
-/// An append that the leader may have written is sent again only if the next leader can recognise it.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_append_without_an_answer_is_not_written_twice() {
-    for is_numbered in [false, true] {
-        let cluster = Cluster::start(3, &[]).await;
-        // The leader waits for C, and B has the record.
-        cluster.cut(&[(C, A)]);
-        let sent =
-            if is_numbered { cluster.submit_numbered(B, 0) } else { cluster.submit(B, "0", ProduceOptions::default()) };
-        cluster.until(B, "B has the record", |now| now.log_end.get() == 1).await;
-        cluster.elect(B).await;
-        assert_eq!(offset_of(sent).await, if is_numbered { Ok(0) } else { Err(ErrorCode::WriteTimeout) });
-        assert_eq!(cluster.converged().await, ["0"]);
-        cluster.stop().await;
-    }
-}
-
-/// An append waits for a leader as long as its request, and is never written afterwards.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_append_waits_for_a_leader_until_its_timeout() {
-    let cluster = Cluster::start(2, &[]).await;
-    cluster.cut(&[(B, A)]);
-    let within = |timeout| ProduceOptions { timeout: Some(timeout), ..ProduceOptions::default() };
-    let late = cluster.submit(B, "late", within(Duration::from_millis(50)));
-    let patient = cluster.submit(B, "patient", within(LONG));
-    assert_eq!(late.wait(Duration::from_secs(5)).await.unwrap_err().code(), ErrorCode::LeaderUnavailable);
-    cluster.cut(&[]);
-    assert_eq!((offset_of(patient).await, cluster.converged().await), (Ok(0), vec!["patient".to_owned()]));
-    cluster.stop().await;
-}
-
 /// The leader buffers an out-of-order append until the earlier sequences arrive, so these must be able to overtake it
 /// on the forwarding node.
 #[tokio::test(flavor = "multi_thread")]
@@ -115,40 +84,6 @@ async fn records_are_read_in_the_rack() {
     cluster.stop().await;
 }
 
-/// A follower may need seconds for what the old leader has written: the append is large, or the machine is busy.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_planned_change_waits_for_a_slow_follower() {
-    let cluster = Cluster::start(3, &[]).await;
-    assert_eq!(cluster.write(A, "m1").await, Ok(0));
-    cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::from_millis(1_500), ..FaultPlan::default() });
-    let pending = cluster.write_to_leader(A, "m2", Acks::All).await;
-    until("C has got the record", cluster.way(C, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
-
-    cluster.shared.move_leadership(FIRST, B);
-    assert_eq!(pending.wait(LONG).await.unwrap().base_offset.get(), 1);
-
-    cluster.disks[C].set_plan(FaultPlan::default());
-    cluster.stop().await;
-}
-
-/// The end of a move is a planned change too, even if it removes the follower that the leader waits for.
-#[tokio::test(flavor = "multi_thread")]
-async fn written_appends_outlast_the_removal_of_their_leader() {
-    for target in [vec![id(B), id(C)], vec![id(B)]] {
-        let cluster = Cluster::start(3, &[]).await;
-        assert_eq!(cluster.write(A, "m1").await, Ok(0));
-        cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::from_millis(100), ..FaultPlan::default() });
-        let pending = cluster.write_to_leader(A, "m2", Acks::All).await;
-        until("C has got the record", cluster.way(C, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
-
-        cluster.shared.decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), target)], throttle: None });
-        assert_eq!(pending.wait(LONG).await.unwrap().base_offset.get(), 1);
-        assert_eq!(cluster.write(B, "m3").await, Ok(2));
-        cluster.disks[C].set_plan(FaultPlan::default());
-        cluster.stop().await;
-    }
-}
-
 /// The files of a large replica can take seconds to remove. Other partitions need the next metadata meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_removal_of_a_moved_replica_delays_no_metadata() {
@@ -161,29 +96,6 @@ async fn the_removal_of_a_moved_replica_delays_no_metadata() {
     let is_applied = tokio::time::timeout(LONG, applied).await.is_ok();
     cluster.disks[C].set_plan(FaultPlan::default());
     assert!(is_applied);
-    cluster.stop().await;
-}
-
-/// A leader changes while the files of a deleted topic are removed. The deletion ends when they are gone.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_deletion_of_a_topic_delays_no_failover() {
-    let cluster = Cluster::start(3, &[]).await;
-    let gateway = cluster.gateway(B);
-    let name = TopicName::new("u").unwrap();
-    let new = NewTopic { name, partitions: Some(2), replication_factor: None, config: BTreeMap::new() };
-    gateway.create_topic(new).await.unwrap();
-
-    cluster.disks[B].set_plan(FaultPlan { removal_delay: Duration::MAX, ..FaultPlan::default() });
-    let deletion = tokio::spawn(async move { gateway.delete_topic("u").await });
-    let mut metadata = cluster.brokers[B].quorum().watch();
-    until("the topic is deleted", metadata.wait_for(|now| now.image.topic("u").is_none())).await.unwrap();
-
-    cluster.shared.move_leadership(FIRST, B);
-    let written = cluster.write(B, "m1").await;
-    let has_ended = deletion.is_finished();
-    cluster.disks[B].set_plan(FaultPlan::default());
-    assert_eq!((written, has_ended), (Ok(0), false));
-    until("the deletion ends", deletion).await.unwrap().unwrap();
     cluster.stop().await;
 }
 
@@ -206,56 +118,6 @@ async fn a_throttle_does_not_delay_new_records() {
     cluster.until_in_sync(A, &[A, B, C]).await;
     assert_eq!((cluster.write(A, "m1").await, cluster.state().in_sync.len()), (Ok(0), 3));
     cluster.shared.isolate(&[]);
-    cluster.stop().await;
-}
-
-/// A planned change of the leader waits for the appends that the old leader has written. The new leader has them.
-#[tokio::test(flavor = "multi_thread")]
-async fn written_appends_outlast_a_planned_change() {
-    let cluster = Cluster::start(3, &[]).await;
-    assert_eq!(cluster.write(A, "m1").await, Ok(0));
-    cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
-    let first = cluster.write_to_leader(A, "m2", Acks::All).await;
-    until("B has got the record", cluster.way(B, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
-    let second = cluster.write_to_leader(A, "m3", Acks::All).await;
-    let start = std::time::Instant::now();
-    cluster.shared.move_leadership(FIRST, B);
-    for broker in &cluster.brokers {
-        broker.partitions().wait_for_version(broker.metadata().version).await;
-    }
-    cluster.disks[B].set_plan(FaultPlan::default());
-    for (offset, pending) in (1..).zip([first, second]) {
-        match pending.wait(LONG).await {
-            Ok(receipt) => {
-                assert_eq!((receipt.base_offset.get(), cluster.read(B, FIRST).len() as u64 > offset), (offset, true))
-            }
-            Err(error) => assert!(start.elapsed() >= crate::partition::HAND_OVER_MAX, "{error}"),
-        }
-    }
-    cluster.converged().await;
-    cluster.stop().await;
-}
-
-/// An append that waits for a fenced follower is never acknowledged, so it does not delay the next leader.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_planned_change_does_not_wait_for_a_fenced_follower() {
-    let cluster = Cluster::start(3, &[]).await;
-    assert_eq!(cluster.write(A, "m1").await, Ok(0));
-    cluster.shared.isolate(&[C]);
-    cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
-    let pending = cluster.write_to_leader(A, "m2", Acks::All).await;
-    cluster.until(B, "B has the record", |now| now.log_end.get() == 2).await;
-
-    let start = std::time::Instant::now();
-    cluster.shared.move_leadership(FIRST, B);
-    cluster.brokers[A].partitions().wait_for_version(cluster.brokers[A].metadata().version).await;
-    cluster.fence(C);
-    let result = pending.wait(LONG).await;
-    let pause = start.elapsed();
-
-    cluster.disks[C].set_plan(FaultPlan::default());
-    cluster.shared.isolate(&[]);
-    assert!(result.is_err() && pause < crate::partition::HAND_OVER_MAX, "{result:?} after {pause:?}");
     cluster.stop().await;
 }
 

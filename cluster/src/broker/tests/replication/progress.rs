@@ -83,29 +83,6 @@ async fn roles_change_while_logs_are_opened() {
     cluster.stop().await;
 }
 
-/// The disk of the follower does not finish the removal of another topic's segment.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_trim_does_not_wait_for_the_files_of_another_topic() {
-    let cluster = Cluster::start(2, &[]).await;
-    let config = BTreeMap::from([("segment.bytes".to_owned(), "1048576".to_owned())]);
-    let new = NewTopic { name: TopicName::new("u").unwrap(), partitions: None, replication_factor: None, config };
-    let gateway = cluster.gateway(A);
-    let other = gateway.create_topic(new).await.unwrap();
-    let value = "x".repeat(600_000);
-    for _ in 0..2 {
-        let options = crate::ProduceOptions { partition: Some(FIRST), ..crate::ProduceOptions::default() };
-        Sent(produce::submit(&gateway, &other, options, &[text(&value)]).unwrap()).wait(LONG).await.unwrap();
-    }
-    cluster.write(A, "trimmed").await.unwrap();
-
-    cluster.disks[B].set_plan(FaultPlan { segment_removal_delay: Duration::MAX, ..FaultPlan::default() });
-    let results = [gateway.trim(&other, FIRST, 1).await, gateway.trim(&cluster.topic, FIRST, 1).await];
-    let written = cluster.write(A, "next").await;
-    cluster.disks[B].set_plan(FaultPlan::default());
-    assert!(results.iter().all(Result::is_ok) && written == Ok(1), "{results:?} {written:?}");
-    cluster.stop().await;
-}
-
 /// Simulates the node's stall check `seconds` from now. Returns whether it finds a fault of this kind.
 fn finds(broker: &Broker, progress: &mut Progress, seconds: u64, kind: FaultKind) -> bool {
     broker.partitions().find_stalls(progress, tokio::time::Instant::now() + Duration::from_secs(seconds));
@@ -246,21 +223,6 @@ async fn a_node_goes_online_while_a_new_log_is_opened() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_is_not_opened_is_reported() {
-    let cluster = Cluster::start(2, &[]).await;
-    let broker = &cluster.brokers[B];
-    let stalled = StalledDisk::new(&cluster.disks[B]);
-    begin_topic(&cluster, "u");
-    broker.partitions().wait_for_open_roles(broker.metadata().version).await;
-
-    let mut progress = Progress::default();
-    assert!(!finds(broker, &mut progress, 0, FaultKind::ReplicaStalled));
-    until_found(broker, &mut progress, FaultKind::ReplicaStalled).await;
-    drop(stalled);
-    cluster.stop().await;
-}
-
 /// Sends one exchange from B to A, in a session that replaces B's own. Each call is for the first partition of a topic.
 async fn exchange(cluster: &Cluster, calls: &[(tidegate_types::TopicId, ReplicaCall)]) -> Vec<ReplicaResponse> {
     let leader_epoch = cluster.state().leader_epoch;
@@ -316,24 +278,6 @@ async fn a_follower_waits_only_for_the_log_of_its_own_partition() {
     until("B is told to call again", next_response(&cluster)).await;
 
     drop(stalled);
-    cluster.stop().await;
-}
-
-/// If the batches counted only against the node's limit, one user's reads could use up the memory of all other users.
-#[tokio::test(flavor = "multi_thread")]
-async fn batches_count_for_their_reader_on_any_node() {
-    let cluster = Cluster::start(2, &[]).await;
-    cluster.write(A, &"x".repeat(10_000)).await.unwrap();
-    for gateway in [A, B].map(|node| cluster.gateway(node)) {
-        let request = FetchRequest {
-            isolation: crate::Isolation::Committed,
-            position: StartPosition::Offset(0),
-            reset: OffsetReset::Error,
-            limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None },
-        };
-        let _fetched = gateway.fetch(&cluster.topic, FIRST, request).await.unwrap();
-        assert!(gateway.response_memory().used() > 10_000);
-    }
     cluster.stop().await;
 }
 

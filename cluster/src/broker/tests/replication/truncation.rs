@@ -1,51 +1,9 @@
 //! Tests scenarios in which logs diverge or lose records unless followers truncate by leader epoch. They follow Kafka's
-//! KIP-101 and KIP-279, and the report KAFKA-20961.
-
-use tidegate_model::metadata::command::RequestedElection;
+//! KIP-279 and the report KAFKA-20961.
 
 use super::super::*;
 use super::cluster::{Cluster, FIRST};
-use super::world::{A, B, C, id};
-
-/// With two replicas, one of them can go on alone.
-const ALONE: (&str, &str) = ("min.insync.replicas", "1");
-
-/// KIP-101, first scenario: a follower restarts without knowing the high watermark, and the leader fails before they
-/// have talked.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restarted_follower_keeps_acknowledged_records() {
-    let mut cluster = Cluster::start(2, &[]).await;
-    assert_eq!((cluster.write(A, "m1").await, cluster.write(A, "m2").await), (Ok(0), Ok(1)));
-    cluster.cut(&[(B, A)]);
-    cluster.crash(B).await;
-    cluster.restart(B).await;
-    cluster.until_called(B, A, 1).await;
-    cluster.crash(A).await;
-    assert_eq!(cluster.state().leader, None, "a restarted replica needs a witness");
-    cluster.shared.decide(Command::ElectLeaders { kind: RequestedElection::Unclean, partitions: None });
-    assert_eq!(cluster.state().leader, Some(id(B)));
-    cluster.restart(A).await;
-    assert_eq!(cluster.converged().await, ["m1", "m2"]);
-    cluster.stop().await;
-}
-
-/// KIP-101, second scenario: both nodes fail. The one without the last record returns first, and writes another record
-/// at its offset.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_returning_leader_removes_what_was_not_replicated() {
-    let mut cluster = Cluster::start(2, &[ALONE]).await;
-    assert_eq!(cluster.write(A, "m1").await, Ok(0));
-    cluster.cut(&[(B, A)]);
-    cluster.write_to_leader(A, "m2", Acks::Leader).await.detach();
-    cluster.crash(A).await;
-    cluster.crash(B).await;
-    cluster.restart(B).await;
-    cluster.shared.decide(Command::ElectLeaders { kind: RequestedElection::Unclean, partitions: None });
-    assert_eq!(cluster.write(B, "m3").await, Ok(1));
-    cluster.restart(A).await;
-    assert_eq!(cluster.converged().await, ["m1", "m3"]);
-    cluster.stop().await;
-}
+use super::world::{A, B, C};
 
 /// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one
 /// lacks. With more changes, the follower needs several rounds to find the last common one.

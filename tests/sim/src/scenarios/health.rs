@@ -1,0 +1,238 @@
+//! Every node reports the faults of all nodes, and the remaining replicas and coordinators serve what they safely can.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tidegate_cluster::{
+    Fault, FaultKind, FetchRequest, Gateway, GroupPoll, GroupStart, GroupSubscription, Isolation, NewMove, NewTopic,
+    OffsetCommit, OffsetReset, PartitionName, ProduceOptions, StartPosition,
+};
+use tidegate_model::metadata::command::RequestedElection;
+use tidegate_model::security::Resource;
+use tidegate_storage::io::Crash;
+use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, Offset, PartitionIndex, TopicName};
+use tokio::time::sleep;
+
+use super::steps::*;
+use crate::checks::{PROBE_TOPIC, until_healthy};
+use crate::client::{Failure, decode, fetch_limits, new_record, request_to, retry};
+use crate::workloads::Workload;
+use crate::world::world;
+
+pub const ALL: &[Workload] = scenarios![
+    the_last_of_two_replicas_serves_reads,
+    the_last_of_two_coordinators_returns_no_older_commit,
+    all_nodes_count_the_same_faults,
+    health_names_silent_nodes_and_a_missing_controller,
+    the_next_coordinator_removes_only_the_dead_member,
+];
+
+pub fn gateway_of(node: NodeId) -> &'static Gateway {
+    world().machine(node).gateway().unwrap()
+}
+
+/// Repeats a request on one node until it succeeds or fails with an error that is not transient.
+pub async fn retry_on<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
+    node: NodeId,
+    handler: impl Fn(&'static Gateway) -> F,
+) -> Result<T, Failure> {
+    loop {
+        match request_to(node, "request", &handler).await {
+            Err(failure) if failure.is_transient() => {}
+            result => return result,
+        }
+    }
+}
+
+/// Writes a record without a key, whose value repeats the letter `x`.
+pub async fn write_value(gateway: &Gateway, topic: &str, bytes: usize) -> Result<(), Failure> {
+    let mut produce = gateway.produce(&*gateway.topic(topic)?, ProduceOptions::default())?;
+    produce.push(&new_record(None, Some(&vec![b'x'; bytes])))?;
+    produce.submit()?.wait(Duration::from_secs(4)).await?;
+    Ok(())
+}
+
+/// Returns the offsets of the records that one fetch gets.
+pub async fn fetch_from(gateway: &Gateway, position: StartPosition) -> Result<Vec<u64>, Failure> {
+    let limits = fetch_limits(Duration::ZERO);
+    let request = FetchRequest { position, reset: OffsetReset::Error, limits, isolation: Isolation::Committed };
+    let fetched = gateway.fetch(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), request).await?;
+    Ok(decode(&fetched.batches, 0).iter().map(|record| record.offset).collect())
+}
+
+async fn until_fault(node: NodeId, kind: FaultKind, is_meant: impl Fn(&Fault) -> bool) {
+    let shows =
+        |gateway: &Gateway| gateway.describe_cluster().health.faults.iter().any(|it| it.kind == kind && is_meant(it));
+    until(&format!("node {node} shows {kind:?}"), || world().machine(node).gateway().is_some_and(shows)).await;
+}
+
+fn new_topic() -> NewTopic {
+    NewTopic {
+        name: TopicName::new(TOPIC).unwrap(),
+        partitions: None,
+        replication_factor: None,
+        config: BTreeMap::new(),
+    }
+}
+
+fn group() -> GroupId {
+    GroupId::new("group").unwrap()
+}
+
+/// The new leader has all records, but cannot acknowledge new ones.
+async fn the_last_of_two_replicas_serves_reads() {
+    create_topic_on(&[C, B]).await;
+    for sequence in 0..3 {
+        retry("produce", |gateway| produce(gateway, sequence)).await.unwrap();
+    }
+    kill_until_fenced(C).await;
+    let names_topic = |fault: &Fault| fault.partition.as_ref().is_some_and(|it| it.topic.as_str() == TOPIC);
+    until_fault(A, FaultKind::NotEnoughReplicas, names_topic).await;
+
+    // The follower may not have heard that the last record was acknowledged.
+    for offset in 0..2 {
+        let offsets = retry_on(A, |gateway| fetch_from(gateway, StartPosition::Offset(offset))).await.unwrap();
+        assert_eq!(offsets.first(), Some(&offset));
+    }
+    let ensure = async |gateway: &'static Gateway| {
+        let config = BTreeMap::from([("min.insync.replicas".to_owned(), "1".to_owned())]);
+        Ok(gateway.ensure_topic(NewTopic { config, ..new_topic() }).await?)
+    };
+    assert_eq!(retry_on(A, ensure).await.unwrap_err().code(), Some(ErrorCode::TopicDiffers));
+    restart(C);
+}
+
+/// The only replica left has restarted, and has forgotten that the last commit was acknowledged.
+async fn the_last_of_two_coordinators_returns_no_older_commit() {
+    const OFFSETS: &str = "__consumer_offsets";
+    create_topic_on(&[A]).await;
+    for sequence in 0..2 {
+        retry("produce", |gateway| produce(gateway, sequence)).await.unwrap();
+    }
+    let commit = async |gateway: &'static Gateway, next| {
+        let partition = gateway.topic(TOPIC)?.partition_names().next().unwrap();
+        let next_offset = Offset::new(next).unwrap();
+        let commit =
+            OffsetCommit { partition, next_offset, leader_epoch: None, metadata: String::new(), expected: None };
+        Ok(gateway.commit_offsets(&group(), None, vec![commit]).await?)
+    };
+    retry_on(A, |gateway| commit(gateway, 1)).await.unwrap();
+
+    // Without the drain, the controller would give the partition three replicas again.
+    retry_on(A, async |gateway| Ok(gateway.drain_node(A, true).await?)).await.unwrap();
+    let index = group().partition(world().metadata().topic(OFFSETS).unwrap().partition_count());
+    let name = move || PartitionName { topic: OFFSETS.to_owned(), partition: PartitionIndex::new(index) };
+    let state = || world().metadata().topic(OFFSETS).map(|topic| topic.partitions[index as usize].clone());
+    let elect =
+        |kind| retry_on(B, move |gateway| async move { Ok(gateway.elect_leaders(kind, Some(&[name()])).await?) });
+    let reassign = |gateway: &'static Gateway| async move {
+        Ok(gateway.reassign(&[NewMove { partition: name(), replicas: vec![C, B] }], None).await?)
+    };
+    retry_on(A, reassign).await.unwrap();
+    until("the partition has moved", || state().unwrap().replicas == [C, B]).await;
+    until_healthy().await;
+    elect(RequestedElection::Preferred).await.unwrap();
+    until("C coordinates the group", || state().unwrap().leader == Some(C)).await;
+    retry_on(A, |gateway| commit(gateway, 2)).await.unwrap();
+
+    world().machine(A).crash(Crash::Kill, Duration::ZERO);
+    world().machine(B).crash(Crash::Kill, Duration::ZERO);
+    world().machine(C).crash(Crash::Kill, Duration::MAX);
+    until("A and B serve clients", || world().gateways().filter(|it| it.readiness().is_online).count() == 2).await;
+    until("the partition is offline", || state().unwrap().leader.is_none()).await;
+    elect(RequestedElection::Unclean).await.unwrap();
+    until("B coordinates the group", || state().unwrap().leader == Some(B)).await;
+    until_fault(A, FaultKind::NotEnoughReplicas, |_| true).await;
+
+    match request_to(A, "describe group", async |gateway| Ok(gateway.describe_group(&group()).await?)).await {
+        Ok(description) => assert_eq!(description.offsets[0].1.next_offset.get(), 2),
+        Err(failure) => assert!(failure.is_transient(), "{failure}"),
+    }
+    restart(C);
+}
+
+/// A heartbeat lists only the worst faults of its node.
+async fn all_nodes_count_the_same_faults() {
+    const PARTITIONS: usize = 120;
+    let create = async |gateway: &'static Gateway| {
+        let new = NewTopic { partitions: Some(PARTITIONS as u32), replication_factor: Some(1), ..new_topic() };
+        Ok(gateway.create_topic_on(new, Some(vec![vec![C]; PARTITIONS])).await?)
+    };
+    request_to(A, "create topic", create).await.unwrap();
+    let open = async |gateway: &'static Gateway| Ok(gateway.describe_topic(TOPIC).await?.partitions);
+    while !retry_on(A, open).await.unwrap().iter().all(|partition| partition.latest.is_some()) {
+        sleep(Duration::from_millis(500)).await;
+    }
+    kill_until_fenced(C).await;
+    for partition in 0..PARTITIONS {
+        let path = format!("/data/{TOPIC}-{partition}/partition.metadata");
+        world().machine(C).disk().files.flip_bit(path.as_ref(), 0, 0).unwrap();
+    }
+
+    restart(C);
+    let counts_all = |gateway: &&Gateway| {
+        let health = gateway.describe_cluster().health;
+        health.fault_count == PARTITIONS && health.faults.iter().all(|it| it.kind == FaultKind::PartitionOffline)
+    };
+    until("all nodes count the faults", || world().gateways().filter(counts_all).count() == 3).await;
+    retry_on(A, async |gateway| Ok(gateway.delete_topic(TOPIC).await?)).await.unwrap();
+}
+
+/// Without a majority, the silent nodes are never fenced.
+async fn health_names_silent_nodes_and_a_missing_controller() {
+    for node in [B, C] {
+        world().machine(node).process().unwrap().pid.pause(Duration::from_secs(20));
+    }
+    until_fault(A, FaultKind::NoController, |_| true).await;
+    until_fault(A, FaultKind::NodeUnresponsive, |it| it.detail == "this node gets no response from nodes 2, 3").await;
+}
+
+/// Joins the group as a member that is named after its topic.
+async fn join(gateway: &Gateway, topic: &str) -> Result<tidegate_cluster::GroupCursor, Failure> {
+    let topics = [TopicName::new(topic).unwrap()].into();
+    let subscription =
+        GroupSubscription { topics, session_timeout_ms: 6_000, max_poll_interval_ms: 300_000, ..Default::default() };
+    let member = MemberId::new(topic).unwrap();
+    Ok(gateway.join_group(&group(), &member, subscription, GroupStart::Earliest, None, false).await?.cursor())
+}
+
+/// The next coordinator removes an idle member after its session timeout, and keeps one that is processing records.
+/// Then each node can delete the offsets of the topic that nobody reads.
+async fn the_next_coordinator_removes_only_the_dead_member() {
+    create_topic_on(&[A, B, C]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+    let find =
+        async |gateway: &'static Gateway| Ok(gateway.find_coordinator(Resource::group(group().as_str())).await?);
+    let coordinator = retry("find coordinator", find).await.unwrap().unwrap();
+    let poll = async |gateway: &'static Gateway| {
+        let cursor = join(gateway, TOPIC).await?;
+        let limits = fetch_limits(Duration::from_secs(1));
+        let poll = GroupPoll {
+            acknowledges: true,
+            sends_heartbeats: false,
+            seek: Vec::new(),
+            paused: BTreeSet::new(),
+            limits,
+        };
+        Ok(gateway.poll_group(&group(), &MemberId::new(TOPIC).unwrap(), &cursor, &poll).await?.1)
+    };
+    assert_eq!(decode(&retry_on(coordinator, poll).await.unwrap()[0].batches, 0).len(), 1);
+    retry_on(coordinator, |gateway| join(gateway, PROBE_TOPIC)).await.unwrap();
+    kill_until_fenced(coordinator).await;
+
+    let members = async |gateway: &'static Gateway| Ok(gateway.describe_group(&group()).await?.members);
+    for node in [A, B, C].into_iter().filter(|node| *node != coordinator) {
+        while retry_on(node, members).await.unwrap().len() > 1 {
+            sleep(Duration::from_millis(500)).await;
+        }
+        assert_eq!(retry_on(node, members).await.unwrap()[0].member.as_str(), TOPIC);
+        let delete = |topic: &'static str| {
+            retry_on(node, move |gateway| async move {
+                Ok(gateway.delete_offsets(&group(), TopicName::new(topic).unwrap()).await?)
+            })
+        };
+        assert_eq!(delete(TOPIC).await.unwrap_err().code(), Some(ErrorCode::GroupNotEmpty));
+        delete(PROBE_TOPIC).await.unwrap();
+    }
+    restart(coordinator);
+}
