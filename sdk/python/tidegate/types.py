@@ -363,7 +363,7 @@ class FailedLoginsList(TypedDict):
 
 
 class FaultDetail(TypedDict):
-    'A fault of a partition or a node.'
+    'A health problem of a partition or a node, such as a missing leader or a full disk.'
 
     advice: str
     code: str
@@ -515,7 +515,7 @@ class GroupMemberItem(TypedDict):
 
 
 class GroupOffsets(TypedDict):
-    'The committed offsets of a group. `commitOffsets` accepts the same object.'
+    'The committed offsets of a group. This object can be sent unchanged to `commitOffsets`.'
 
     offsets: list["CommittedOffset"]
 
@@ -1186,7 +1186,7 @@ class QueuePush(TypedDict):
 
 
 class QueuePushStatus(TypedDict):
-    "Only in `getQueue`: the status of the queue's pushes. It is reset when the queue is changed or its coordinator moves."
+    "The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is changed or its coordinator moves."
 
     attempts: list["PushResult"]
     breaker_open: bool
@@ -1253,7 +1253,7 @@ class QueueStall(TypedDict):
 
 
 class QueueStatus(TypedDict):
-    "A queue's statistics. Absent in the response to an update, and in a list if the coordinator did not respond."
+    "A queue's statistics. The response to a change of the queue omits them. A list of queues omits them for each queue whose coordinator did not respond."
 
     blocked: int
     dead: int
@@ -1444,7 +1444,7 @@ class RejectItem(TypedDict):
 
 
 class RemovedRecords(TypedDict):
-    "The records that are missing between a partition's start and its end."
+    "Describes what is missing from the middle of a partition's log: offset ranges that a backup lacked, and tombstones that compaction removed."
 
     holes: list["HistoryHole"]
     partition: int
@@ -1773,7 +1773,7 @@ class TransactionCommitted(TypedDict):
 
 
 class TransactionDetail(TypedDict):
-    'A transaction. A completed transaction lists no partitions and no groups.'
+    "A transaction's state and what it writes to. Once the transaction has completed, `partitions` and `groups` are empty."
 
     age_ms: int
     begun_at: int
@@ -1789,7 +1789,7 @@ class TransactionDetail(TypedDict):
 
 
 class TransactionGroup(TypedDict):
-    'The consumer group offsets that a transaction commits. A member sends `id`, `member_id` and both cursors. For a group without members, send `id` and `offsets`.'
+    'The consumer group offsets that a transaction commits. A group member sends `id`, `member_id`, `from_cursor` and `cursor`. For a group without members, send `id` and `offsets`.'
 
     cursor: NotRequired[str]
     from_cursor: NotRequired[str]
@@ -1824,7 +1824,7 @@ class TransactionPartition(TypedDict):
 
 
 class TransactionQueue(TypedDict):
-    'The queue records that a transaction acknowledges. Each must still be leased, and its lease then lasts until the transaction ends. Otherwise the response is 409 `lease-over` or `lease-lost`, which a retry without an idempotency key also receives.'
+    'The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. Retrying a committed transaction without an idempotency key fails in the same way.'
 
     ack: list[str]
     name: str

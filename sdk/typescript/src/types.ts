@@ -14,7 +14,10 @@ export type AccountExport = {
   export_id: string;
 };
 
-/** A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive range of them. */
+/**
+ * A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive
+ * range of them.
+ */
 export type AccountImport = {
   /** The exported account entries (users, keys, tokens, ACLs and quotas) in their original order, at most 1 MiB. */
   entries: Array<string>;
@@ -28,7 +31,13 @@ export type AccountImport = {
 
 /** The result of one acknowledgement. */
 export type AckResult = {
-  /** `ok`: the acknowledgement was applied. All other outcomes change nothing. `finished`: the record was already finished, for example by an earlier `ack`. `lease-over`: the lease has ended and the record will be redelivered. `lease-lost`: another worker has received the record, or it is being dead-lettered. `out-of-order`: an earlier record with the same key is unfinished. `in-transaction`: an open transaction is acknowledging the record. `invalid-receipt`: the receipt is not valid. */
+  /**
+   * `ok`: the acknowledgement was applied. All other outcomes change nothing. `finished`: the record was already
+   * finished, for example by an earlier `ack`. `lease-over`: the lease has ended and the record will be
+   * redelivered. `lease-lost`: another worker has received the record, or it is being dead-lettered.
+   * `out-of-order`: an earlier record with the same key is unfinished. `in-transaction`: an open transaction is
+   * acknowledging the record. `invalid-receipt`: the receipt is not valid.
+   */
   outcome: string;
   /** The receipt from the request, which identifies the delivery that this result is for. */
   receipt: string;
@@ -40,7 +49,11 @@ export type Acl = {
   host?: string;
   /** The resource name or prefix. The literal `*` matches all names. Not required for the cluster. */
   name?: string;
-  /** The operation. Allowing any operation also allows `describe`. Groups support `read`, `delete` and `describe`, and the cluster supports `alter` and `describe`; both also support `alter_configs` and `describe_configs`. Transactional ids support `write` and `describe`. */
+  /**
+   * The operation that the ACL allows or denies. Allowing any operation also allows `describe`. Groups support
+   * `read`, `delete`, `describe`, `alter_configs` and `describe_configs`. The cluster supports `alter`, `describe`,
+   * `alter_configs` and `describe_configs`. Transactional ids support `write` and `describe`.
+   */
   operation: string;
   /** `literal` (the default) or `prefixed`. */
   pattern_type?: string;
@@ -62,7 +75,10 @@ export type AclChanges = {
 
 /** A permission to check. */
 export type AclCheck = {
-  /** The groups that the user's identity provider reports, as `Group:NAME`. If the user is stored in the cluster, its stored groups are added. */
+  /**
+   * The groups that the user's identity provider reports, as `Group:NAME`. If the user is stored in the cluster,
+   * its stored groups are added.
+   */
   groups?: Array<string>;
   /** The client's IP address. If it is omitted, ACLs for a specific address do not apply. */
   host?: string;
@@ -150,7 +166,10 @@ export type AlterTopic = {
   reset?: Array<string>;
 };
 
-/** How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000. */
+/**
+ * How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is
+ * created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000.
+ */
 export type BackoffRequest = {
   /** Each further failure multiplies the delay by this factor. */
   factor?: number;
@@ -162,7 +181,10 @@ export type BackoffRequest = {
 
 /** The offsets of the written batches. */
 export type BatchesResponse = {
-  /** The offset of the first record. Absent with `acks=none`, and for a deduplicated retry whose original offsets the partition no longer remembers. */
+  /**
+   * The offset of the first record. Absent with `acks=none`, and for a deduplicated retry whose original offsets
+   * the partition no longer remembers.
+   */
   base_offset?: number;
   /** The durability that the request waited for: `none`, `leader`, `replicated` or `fsync`. */
   durability: string;
@@ -184,7 +206,10 @@ export type BeginRestore = {
 
 /** The options of a long transaction, which spans several requests. */
 export type BeginTransaction = {
-  /** With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409 `producer-fenced`. */
+  /**
+   * With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409
+   * `producer-fenced`.
+   */
   epoch?: number;
   /** The time until the transaction is aborted, in ms; by default 30000. More than 60000 needs a `transactional_id`. */
   timeout_ms?: number;
@@ -198,20 +223,26 @@ export type CallerDetail = {
   expires_at?: number;
   /** The groups that the caller belongs to. */
   groups: Array<string>;
-  /** How the caller authenticated: `token`, `password`, `jwt`, `certificate`, or `none` if the node requires no credentials. */
+  /**
+   * How the caller authenticated: `token`, `password`, `jwt`, `certificate`, or `none` if the node requires no
+   * credentials.
+   */
   method: string;
   /** The caller's principal. */
   principal: string;
   scope?: ScopeDetail;
   /** Whether the caller bypasses ACLs. A token's scope still applies. */
   super_user: boolean;
-  /** The id of the caller's token or key. */
+  /** The id of the token or API key with which the caller authenticated. */
   token_id?: string;
 };
 
 /** A change of a node, a topic or the cluster's configs. */
 export type ClusterChange = {
-  /** `node-added`, `node-online`, `node-stopping`, `node-down`, `node-drained`, `node-undrained`, `node-removed`, `topic-created`, `topic-changed`, `topic-deleted` or `config-changed`. Later versions may add kinds. */
+  /**
+   * `node-added`, `node-online`, `node-stopping`, `node-down`, `node-drained`, `node-undrained`, `node-removed`,
+   * `topic-created`, `topic-changed`, `topic-deleted` or `config-changed`. Later versions may add kinds.
+   */
   kind: string;
   /** The node that changed. Present if `kind` begins with `node-`. */
   node_id?: number;
@@ -223,7 +254,10 @@ export type ClusterChange = {
 
 /** The configs of the cluster. */
 export type ClusterConfig = {
-  /** All configs by name: `num.partitions`, and the defaults for topic configs under the names that Kafka's brokers use. */
+  /**
+   * All configs by name: `num.partitions`, and the defaults for topic configs under the names that Kafka's brokers
+   * use.
+   */
   config: { [name: string]: ConfigValue };
 };
 
@@ -233,7 +267,7 @@ export type ClusterDetail = {
   cluster_id?: string;
   /** The id of the controller, which leads the metadata quorum. Absent while there is no controller. */
   controller?: number;
-  /** The cluster's health report, which lists the current faults of partitions and nodes. */
+  /** The cluster's health report, which lists current problems such as offline partitions and unresponsive nodes. */
   health: Health;
   /** The index of the last metadata log entry that this state includes. */
   metadata_version: number;
@@ -243,7 +277,10 @@ export type ClusterDetail = {
   offline_partitions: number;
   /** Up to 100 partitions whose replicas are in fewer racks than they could be. Absent if there are none. */
   partitions_lacking_racks?: Array<PartitionName>;
-  /** Up to 100 topics whose replication factor is below the default, which is the smaller of 3 and the number of brokers. Absent if there are none. */
+  /**
+   * Up to 100 topics whose replication factor is below the default, which is the smaller of 3 and the number of
+   * brokers. Absent if there are none.
+   */
   topics_below_default_replication?: Array<string>;
   /** Number of partitions with fewer in-sync replicas than replicas. */
   under_replicated_partitions: number;
@@ -253,7 +290,10 @@ export type ClusterDetail = {
 
 /** Cluster statistics. */
 export type ClusterStats = {
-  /** The last 100 changes to nodes, topics and configs that the responding node has seen since it started, newest first. */
+  /**
+   * The last 100 changes to nodes, topics and configs that the responding node has seen since it started, newest
+   * first.
+   */
   changes: Array<ClusterChange>;
   /** The nodes, ordered by id. */
   nodes: Array<NodeStats>;
@@ -317,15 +357,24 @@ export type CreateReassignment = {
 export type CreateTicket = {
   /** The URL path for which the ticket is valid, as the node receives it and without a query string. */
   path: string;
-  /** Whether the ticket can be used any number of times until the caller's credential expires. An `EventSource` needs this to reconnect. The path must start with `/v1/topics/`, and the credential must have an expiry time. */
+  /**
+   * Whether the ticket can be used any number of times until the caller's credential expires. An `EventSource`
+   * needs this to reconnect. The path must start with `/v1/topics/`, and the credential must have an expiry time.
+   */
   reusable?: boolean;
 };
 
 /** A token or an API key to create. */
 export type CreateToken = {
-  /** Whether this credential may mint tokens. The default is true unless it has a scope. */
+  /**
+   * Whether the new token or API key may create further tokens. The default is false if `scope` is set, and true
+   * otherwise.
+   */
   can_mint?: boolean;
-  /** The lifetime in ms. A token lasts 10 minutes by default and 30 days at most, and expires no later than the credential that mints it. A key does not expire by default. */
+  /**
+   * The lifetime in ms. For a token, the default is 10 minutes and the maximum is 30 days. A token never outlives
+   * the credential that created it. An API key does not expire by default.
+   */
   expires_in_ms?: number;
   /** A human-readable label. */
   name?: string;
@@ -358,7 +407,10 @@ export type DeadLetterRequest = {
 
 /** The response to a request that redrives (delivers again) or discards dead letters. */
 export type DeadLettersChosen = {
-  /** The number of dead letters affected, excluding any that had already been redriven or discarded. */
+  /**
+   * The number of dead letters that this request sent back for delivery or discarded. Dead letters that an earlier
+   * request had handled are not counted.
+   */
   count: number;
 };
 
@@ -387,7 +439,11 @@ export type ElectionResult = {
   leader?: number;
   /** The partition, counted from 0. */
   partition: number;
-  /** `elected`; `not-needed` if the partition already had a suitable leader; `not-available` if no suitable replica can become the leader now. */
+  /**
+   * `elected`, `not-needed` or `not-available`. `not-needed` means that the first replica was already the leader
+   * (`preferred` election), or that the partition already had a leader (`unclean` election). `not-available` means
+   * that the first replica could not be elected (`preferred`), or that no replica could be elected (`unclean`).
+   */
   result: string;
   /** The topic's name. */
   topic: string;
@@ -399,7 +455,10 @@ export type ElectionResults = {
   partitions: Array<ElectionResult>;
 };
 
-/** The settings with which to create the topic. If the topic already exists, it must match the settings that are given. */
+/**
+ * The settings with which to create the topic. If the topic already exists, it must match the settings that are
+ * given.
+ */
 export type EnsureTopic = {
   /** Configs to set, with their values as strings. */
   config?: { [name: string]: string };
@@ -411,10 +470,16 @@ export type EnsureTopic = {
 
 /** A transaction in a single request. It contains records, group offsets, queue acknowledgements, or a combination. */
 export type ExecuteTransaction = {
-  /** With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409 `producer-fenced`. */
+  /**
+   * With `transactional_id`: the epoch returned by `claimTransactionalId`. An older epoch is rejected with 409
+   * `producer-fenced`.
+   */
   epoch?: number;
   group?: TransactionGroup;
-  /** The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one produce request and write to at most 1,000 partitions. */
+  /**
+   * The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of
+   * one produce request and write to at most 1,000 partitions.
+   */
   produce?: Array<TransactionPart>;
   queue?: TransactionQueue;
   /** The time until the transaction is aborted, in ms; by default 10000. More than 60000 needs a `transactional_id`. */
@@ -435,7 +500,10 @@ export type ExtendItem = {
 export type FailedLoginsItem = {
   /** An IPv4 address, or an IPv6 network such as `2001:db8::/64`. */
   address: string;
-  /** The number of recent failed logins, plus the attempts that are waiting to be checked. For each user name, the count decreases by one every six seconds. */
+  /**
+   * The number of recent failed logins, plus the attempts that are waiting to be checked. For each user name, the
+   * count decreases by one every six seconds.
+   */
   failures: number;
   /** Whether logins from this address currently get 429 for at least one user name. */
   throttled: boolean;
@@ -449,11 +517,16 @@ export type FailedLoginsList = {
   items: Array<FailedLoginsItem>;
 };
 
-/** A fault of a partition or a node. */
+/** A health problem of a partition or a node, such as a missing leader or a full disk. */
 export type FaultDetail = {
   /** How to repair the fault. */
   advice: string;
-  /** The kind of fault: `node-lease-expired`, `metadata-differs`, `no-controller`, `node-unresponsive`, `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `peer-unreachable`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or `compaction-failed`. Later versions may add kinds. */
+  /**
+   * The kind of fault: `node-lease-expired`, `metadata-differs`, `no-controller`, `node-unresponsive`,
+   * `partition-offline`, `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`,
+   * `replica-damaged`, `peer-unreachable`, `disk-stalled`, `disk-full`, `replica-stalled`, `limit-exhausted` or
+   * `compaction-failed`. Later versions may add kinds.
+   */
   code: string;
   /** A description of the fault's cause, including the path of any affected file. */
   detail: string;
@@ -501,13 +574,20 @@ export type FetchPartitions = {
 
 /** Records of one partition, and the offset for the next request. */
 export type FetchResponse = {
-  /** Whether all readable records are below `next_offset`. It stays false while the leader does not know the end of the partition. */
+  /**
+   * Whether the client has now read all readable records. Always false while a new leader's high watermark may
+   * still lag behind the acknowledged records.
+   */
   caught_up: boolean;
   /** With a filter: the number of records for which the expression failed, for example because a field is missing. */
   filter_errors?: number;
   /** The high watermark: records below it are acknowledged. */
   high_watermark: number;
-  /** The last stable offset, below which no transaction is open. A `read_committed` fetch ends here. Absent while the leader does not know where the partition ends; `high_watermark` is then only a lower bound. */
+  /**
+   * The last stable offset, below which no transaction is open. A `read_committed` fetch ends here. Absent while a
+   * new leader's high watermark may still lag behind the acknowledged records; `high_watermark` is then only a
+   * lower bound.
+   */
   last_stable_offset?: number;
   /** The partition's earliest offset. */
   log_start_offset: number;
@@ -519,7 +599,10 @@ export type FetchResponse = {
   records: Array<FetchedRecord>;
   /** With a filter: the number of records scanned. */
   scanned_records?: number;
-  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan reached its time or byte limit; send the next request to continue. */
+  /**
+   * With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan
+   * reached its time or byte limit; send the next request to continue.
+   */
   stopped_by?: string;
 };
 
@@ -547,11 +630,17 @@ export type FetchedPartitions = {
   records: Array<FetchedRecord>;
   /** With a filter: the number of records scanned. */
   scanned_records?: number;
-  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan reached its time or byte limit; send the next request to continue. */
+  /**
+   * With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan
+   * reached its time or byte limit; send the next request to continue.
+   */
   stopped_by?: string;
 };
 
-/** A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or `omitted` if it is too large for a live stream. */
+/**
+ * A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or
+ * `omitted` if it is too large for a live stream.
+ */
 export type FetchedRecord = {
   /** The value, as base64. */
   base64?: string;
@@ -580,7 +669,10 @@ export type FetchedRecord = {
 
 /** A request to finish a restore. */
 export type FinishRestore = {
-  /** The response of `getTopicHistory` as a JSON string, with the backup's missing offset ranges added to `holes`. Fields from later releases are ignored. */
+  /**
+   * The response of `getTopicHistory` as a JSON string, with the backup's missing offset ranges added to `holes`.
+   * Fields from later releases are ignored.
+   */
   history: string;
 };
 
@@ -591,7 +683,11 @@ export type Grant = {
   host?: string;
   /** `User:NAME`, `Group:NAME`, or `User:*` for every user. */
   principal: string;
-  /** `producer` writes to `topic`. `consumer` reads `topic` in `group`. `browser_tail` reads `topic`. `operator` manages the cluster and all topics and groups, but reads and writes no records. */
+  /**
+   * Which predefined set of ACLs to use. `producer` writes to `topic`. `consumer` reads `topic` in `group`.
+   * `browser_tail` reads `topic`. `operator` manages the cluster and all topics and groups, but reads and writes no
+   * records.
+   */
   template: string;
   topic?: NameOrPrefix;
 };
@@ -604,7 +700,10 @@ export type GroupDetail = {
   group_id: string;
   /** The number of records that the group has not read yet, summed over all available partitions. */
   lag_records: number;
-  /** The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read. */
+  /**
+   * The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+   * record cannot be read.
+   */
   lag_seconds?: number;
   /** The members, ordered by name. */
   members: Array<GroupMemberItem>;
@@ -620,7 +719,10 @@ export type GroupHistory = {
   current: GroupRates;
   /** The time between two samples in ms. */
   interval_ms: number;
-  /** The samples, oldest first. While more than 1,000 groups are in use, those with the least lag have only recent samples. */
+  /**
+   * The samples of the group's lag and rates, oldest first. While more than 1,000 groups are in use, those with the
+   * least lag have only recent samples.
+   */
   samples: Array<GroupRates>;
   /** How long the group has been lagging without committing, in seconds; at most an hour. */
   stalled_seconds: number;
@@ -632,7 +734,10 @@ export type GroupItem = {
   group_id: string;
   /** The number of members. */
   member_count: number;
-  /** The user who owns the group, and whose resource limits it counts against. Absent if the group has no owner, or if the caller may not describe the cluster. */
+  /**
+   * The user who owns the group, and whose resource limits it counts against. Absent if the group has no owner, or
+   * if the caller may not describe the cluster.
+   */
   owner?: string;
   /** `empty`, `reconciling` (partitions are moving between members) or `stable`. */
   state: string;
@@ -644,7 +749,10 @@ export type GroupLag = {
   partitions: Array<GroupPartition>;
   /** The number of records that the group has not read yet, summed over all available partitions. */
   records: number;
-  /** The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read. */
+  /**
+   * The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+   * record cannot be read.
+   */
   seconds?: number;
   /** The number of partitions whose lag is unknown. */
   unavailable_partitions: number;
@@ -672,7 +780,7 @@ export type GroupMemberItem = {
   revoking: Array<PartitionName>;
 };
 
-/** The committed offsets of a group. `commitOffsets` accepts the same object. */
+/** The committed offsets of a group. This object can be sent unchanged to `commitOffsets`. */
 export type GroupOffsets = {
   /** The offsets, by topic and partition. */
   offsets: Array<CommittedOffset>;
@@ -686,9 +794,15 @@ export type GroupPage = {
 
 /** A group's committed offset and lag in one partition. */
 export type GroupPartition = {
-  /** The number of records that the group has not read yet, excluding deleted records. Absent if the partition is unavailable. */
+  /**
+   * The number of records that the group has not read yet, excluding deleted records. Absent if the partition is
+   * unavailable.
+   */
   lag_records?: number;
-  /** The age of the first unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read. */
+  /**
+   * The age of the first unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+   * record cannot be read.
+   */
   lag_seconds?: number;
   /** The last stable offset of the partition. Absent if the partition is not available. */
   latest_offset?: number;
@@ -706,11 +820,17 @@ export type GroupPartition = {
 
 /** How fast a group reads and its partitions grow, in offsets per second. */
 export type GroupRates = {
-  /** The group's lag in records at the time of the sample. Absent if this object is the 30-second average rather than a sample. */
+  /**
+   * The group's lag in records at the time of the sample. Absent if this object is the 30-second average rather
+   * than a sample.
+   */
   lag_records?: number;
   /** How fast the group's committed offsets advance, in offsets per second. */
   read: number;
-  /** The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average rather than a sample. */
+  /**
+   * The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average
+   * rather than a sample.
+   */
   timestamp?: number;
   /** How fast the group's partitions grow, in offsets per second. */
   written: number;
@@ -724,7 +844,10 @@ export type GroupStatsItem = {
   group_id: string;
   /** The number of records that the group has not read yet, summed over all available partitions. */
   lag_records: number;
-  /** The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that record cannot be read in time. */
+  /**
+   * The age of the oldest unread record in seconds, based on its timestamp; 0 if there is no lag. Absent if that
+   * record cannot be read in time.
+   */
   lag_seconds?: number;
   /** The number of members. */
   member_count: number;
@@ -750,17 +873,17 @@ export type GroupStatsPage = {
 
 /** The health of the cluster or of a topic. */
 export type Health = {
-  /** Number of all faults, including those that `faults` omits. */
+  /** The total number of current health problems. `faults` lists at most 100 of them. */
   fault_count: number;
-  /** The faults, ordered by severity, at most 100. */
+  /** Up to 100 current problems, such as offline partitions or full disks, ordered by severity. */
   faults: Array<FaultDetail>;
-  /** `healthy` if there are no faults, otherwise `degraded`. */
+  /** `healthy`, or `degraded` if there is any problem, such as an offline partition or a full disk. */
   status: string;
 };
 
 /** The state of the node. */
 export type HealthReport = {
-  /** Faults of partitions and the disk. Present only with `verbose`. */
+  /** Current problems, such as offline partitions or a full disk. Present only with the query parameter `verbose`. */
   health?: Health;
   /** The node's status: `alive` from `/livez`, or `ready` from `/readyz`. */
   status: string;
@@ -778,7 +901,10 @@ export type Heartbeat = {
 
 /** A past leader epoch and the offset at which it ended. */
 export type HistoryEpoch = {
-  /** The offset at which the leader epoch ended. A consumer's position from this epoch or an earlier one is valid only up to this offset. */
+  /**
+   * The offset at which the leader epoch ended. A consumer's position from this epoch or an earlier one is valid
+   * only up to this offset.
+   */
   end_offset: number;
   /** The epoch. */
   leader_epoch: number;
@@ -794,7 +920,10 @@ export type HistoryHole = {
 
 /** One incarnation of a topic, from its creation to its deletion. */
 export type HistoryLog = {
-  /** Identifies this incarnation of the topic in consumers' cursors and in files. It differs from `topic_id` after a restore. */
+  /**
+   * The internal id of this incarnation of the topic, which is used in consumers' cursors and on disk. A restored
+   * topic gets a new `log_id` even if it keeps its `topic_id`.
+   */
   log_id: string;
   /** The partitions, ordered by number. */
   partitions: Array<HistoryPartition>;
@@ -802,19 +931,25 @@ export type HistoryLog = {
 
 /** A partition's end offset and leader epochs in one incarnation of a topic. */
 export type HistoryPartition = {
-  /** The offset (exclusive) up to which the current topic has the records that this incarnation of the partition had. */
+  /** The end offset (exclusive) of the records that this incarnation of the partition shares with the current topic. */
   end_offset: number;
   /** The leader epochs that have ended, ascending. */
   epochs: Array<HistoryEpoch>;
 };
 
-/** A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed partitions. */
+/**
+ * A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed
+ * partitions.
+ */
 export type ImportQueue = {
   /** The `data` that `exportQueue` returned for this part. */
   data: string;
   /** Identifies the import. Choose a random number, and send it with every part of the snapshot. */
   import_id: number;
-  /** Which part of the snapshot this is, counted from 0. Send the parts in order. Sending a part again changes nothing. */
+  /**
+   * Which part of the snapshot this is, counted from 0. Send the parts in order. Sending a part again changes
+   * nothing.
+   */
   part: number;
   /** The partitions whose state is replaced, which must be the same in all parts. Other partitions keep their state. */
   sources: Array<ImportQueueSource>;
@@ -822,7 +957,7 @@ export type ImportQueue = {
 
 /** A partition whose state an import replaces. */
 export type ImportQueueSource = {
-  /** The partition's `index` in the snapshot. */
+  /** The `index` that identifies this partition in the `sources` list of the exported queue snapshot. */
   index: number;
   /** The partition. */
   partition: number;
@@ -838,21 +973,40 @@ export type JoinGroup = {
   client_id?: string;
   /** The cursor from the member's last response. Send it to change an existing member's subscription. */
   cursor?: string;
-  /** A name that stays the same when the client restarts, such as its container's name (static membership). If the client rejoins under a new member name, it gets its previous partitions back. If an active member already has this id, the response is 409 `instance-id-in-use`. */
+  /**
+   * A name that stays the same when the client restarts, such as its container's name (static membership). If the
+   * client rejoins under a new member name, it gets its previous partitions back. If an active member already has
+   * this id, the response is 409 `instance-id-in-use`.
+   */
   instance_id?: string;
-  /** A unique value for this request, such as a UUID. A retry with the same value returns the same response and changes nothing. Without it, a retry is treated as a new client that replaces the member. */
+  /**
+   * A unique value for this request, such as a UUID. A retry with the same value returns the same response and
+   * changes nothing. Without it, a retry is treated as a new client that replaces the member.
+   */
   join_id?: string;
   /** How long the member may process the records of one poll, in ms. */
   max_poll_interval_ms?: number;
-  /** Where the group begins in a topic that it has not read before: at the `earliest` record, or at the end (`latest`). Partitions that are added later are read from their beginning. */
+  /**
+   * Where the group begins in a topic that it has not read before: at the `earliest` record, or at the end
+   * (`latest`). Partitions that are added later are read from their beginning.
+   */
   offset_reset?: string;
-  /** The client's rack. The member is given partitions with a replica in this rack, as long as the assignment stays balanced. */
+  /**
+   * The client's rack. The member is given partitions with a replica in this rack, as long as the assignment stays
+   * balanced.
+   */
   rack?: string;
   /** How long the member may go without sending a request, in ms, before its partitions are reassigned. */
   session_timeout_ms?: number;
-  /** Whether to replace an active member with the same `instance_id`. The replaced member's requests then return 404 `unknown-member`. */
+  /**
+   * Whether to replace an active member with the same `instance_id`. The replaced member's requests then return 404
+   * `unknown-member`.
+   */
   takeover?: boolean;
-  /** Also read all topics whose whole name matches this regular expression, now and later. Internal topics never match. */
+  /**
+   * Also read all topics whose whole name matches this regular expression, now and later. Internal topics never
+   * match.
+   */
   topic_regex?: string;
   /** The topics to read. Topics that do not exist yet are read as soon as they are created. */
   topics?: Array<string>;
@@ -864,7 +1018,10 @@ export type KafkaRestOffset = {
   error: unknown;
   /** `null` on success. In a `partial-write` error, 50003, the Kafka REST proxy's code for a retriable failure. */
   error_code: unknown;
-  /** The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer stored. */
+  /**
+   * The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no
+   * longer stored.
+   */
   offset: unknown;
   /** The record's partition, or `null` if the record is not known to be written. */
   partition: unknown;
@@ -880,9 +1037,15 @@ export type LastOffset = {
 
 /** A request to leave a group. */
 export type LeaveGroup = {
-  /** The cursor from the member's last response. Send it only if all records before it have been processed, because the group commits their offsets. */
+  /**
+   * The cursor from the member's last response. Send it only if all records before it have been processed, because
+   * the group commits their offsets.
+   */
   cursor?: string;
-  /** Whether the member keeps its partitions until its session times out. Use this if it will rejoin with the same name or `instance_id`. */
+  /**
+   * Whether the member keeps its partitions until its session times out. Use this if it will rejoin with the same
+   * name or `instance_id`.
+   */
   keep_partitions?: boolean;
 };
 
@@ -904,7 +1067,10 @@ export type LimitsResponse = {
   header_bytes_per_record: number;
   /** Maximum number of headers of a record. */
   headers_per_record: number;
-  /** Maximum total size of the requests in progress on the node, in bytes. The same limit applies separately to responses. */
+  /**
+   * Maximum total size of the requests in progress on the node, in bytes. The same limit applies separately to
+   * responses.
+   */
   in_flight_bytes: number;
   /** Maximum depth of a JSON value. */
   json_depth: number;
@@ -992,7 +1158,10 @@ export type NodeDetail = {
   client_address: string;
   /** The node's address for Kafka's clients, `host:port`, if it has a Kafka listener. */
   kafka_address?: string;
-  /** Number of partitions that the node leads. If the caller lacks `describe` on the cluster, only topics that it may describe are counted. */
+  /**
+   * Number of partitions that the node leads. If the caller lacks `describe` on the cluster, only topics that it
+   * may describe are counted.
+   */
   leaders: number;
   /** The node's id. */
   node_id: number;
@@ -1000,11 +1169,21 @@ export type NodeDetail = {
   peer_address?: string;
   /** The node's rack, if it is configured. */
   rack?: string;
-  /** Number of replicas on the node. If the caller lacks `describe` on the cluster, only topics that it may describe are counted. */
+  /**
+   * Number of replicas on the node. If the caller lacks `describe` on the cluster, only topics that it may describe
+   * are counted.
+   */
   replicas: number;
-  /** `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later versions may add roles. */
+  /**
+   * The node's roles. A `broker` stores partitions. A `voter` votes in the metadata quorum. A `controller` is
+   * eligible to become a voter. Later versions may add roles.
+   */
   roles: Array<string>;
-  /** `online`; `fenced` while the node is starting or unresponsive; `stopping` during its controlled shutdown; `draining` if it was told to drain but still leads partitions; `drained` once it leads none. A draining or drained node is still online. Later versions may add states. */
+  /**
+   * `online`; `fenced` while the node is starting or unresponsive; `stopping` during its controlled shutdown;
+   * `draining` if it was told to drain but still leads partitions; `drained` once it leads none. A draining or
+   * drained node is still online. Later versions may add states.
+   */
   state: string;
 };
 
@@ -1044,7 +1223,10 @@ export type NodeVersions = {
 
 /** An offset to commit. */
 export type OffsetItem = {
-  /** Makes the commit conditional. If the currently committed offset differs from this value, nothing is changed and the response is 409 `offset-changed`. */
+  /**
+   * Makes the commit conditional. If the currently committed offset differs from this value, nothing is changed and
+   * the response is 409 `offset-changed`.
+   */
   expected_next_offset?: number;
   /** The leader epoch of the last record that was read. */
   leader_epoch?: number;
@@ -1075,9 +1257,15 @@ export type PartitionDetail = {
   earliest_offset?: number;
   /** The ids of the nodes whose replicas are in sync. */
   in_sync_replicas: Array<number>;
-  /** The last stable offset, below which committed records can be read. If it is less than `latest_offset`, an open transaction begins there. Absent if `latest_offset` is absent. */
+  /**
+   * The last stable offset, below which committed records can be read. If it is less than `latest_offset`, an open
+   * transaction begins there. Absent if `latest_offset` is absent.
+   */
   last_stable_offset?: number;
-  /** The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition, and while a new leader has too few replicas to know which records were acknowledged. */
+  /**
+   * The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition,
+   * and after a leader change until enough replicas are available to establish the high watermark.
+   */
   latest_offset?: number;
   /** The id of the leader, which accepts writes. Absent while there is no leader. */
   leader?: number;
@@ -1085,13 +1273,19 @@ export type PartitionDetail = {
   leader_epoch: number;
   /** The partition's number, counted from 0. */
   partition: number;
-  /** The offset after the last readable record, ignoring transaction markers and aborted records. Absent if `latest_offset` is absent. */
+  /**
+   * The offset after the last readable record, ignoring transaction markers and aborted records. Absent if
+   * `latest_offset` is absent.
+   */
   records_end?: number;
   /** The ids of the nodes with a replica, in order of preference. */
   replicas: Array<number>;
   /** The size of the partition's segments in bytes. Absent until the leader has opened the partition. */
   size_bytes?: number;
-  /** `online`, `read-only` (after a failed write or sync) or `offline` (neither readable nor writable). Later versions may add states. */
+  /**
+   * `online`, `read-only` (after a failed write or sync) or `offline` (neither readable nor writable). Later
+   * versions may add states.
+   */
   state: string;
 };
 
@@ -1107,7 +1301,10 @@ export type PartitionName = {
 export type PartitionOffsets = {
   /** The partition's earliest offset. */
   earliest_offset: number;
-  /** Present and true while the leader does not know the end of the partition. `latest_offset`, `last_stable_offset` and `records_end` are then only lower bounds. */
+  /**
+   * Present and true while a new leader's high watermark may still lag behind the acknowledged records.
+   * `latest_offset`, `last_stable_offset` and `records_end` are then only lower bounds.
+   */
   end_unknown?: boolean;
   /** The last stable offset: no transaction is open below it. */
   last_stable_offset: number;
@@ -1115,7 +1312,10 @@ export type PartitionOffsets = {
   latest_offset: number;
   /** The partition's leader epoch. */
   leader_epoch: number;
-  /** The offset that the `at` or `timestamp` query parameter looked up. Absent if neither was given, or if no record matches. */
+  /**
+   * The offset that the `at` or `timestamp` query parameter looked up. Absent if neither was given, or if no record
+   * matches.
+   */
   offset?: number;
   /** The partition. */
   partition: number;
@@ -1215,7 +1415,10 @@ export type PollGroup = {
   paused?: Array<PausedPartition>;
   /** Offsets to read from, overriding the positions in the cursor. The committed offset does not move back. */
   seek?: Array<SeekPosition>;
-  /** Whether the member sends heartbeats while it processes the records. If such a member dies, its partitions are reassigned after `session_timeout_ms` instead of `max_poll_interval_ms`. */
+  /**
+   * Whether the member sends heartbeats while it processes the records. If such a member dies, its partitions are
+   * reassigned after `session_timeout_ms` instead of `max_poll_interval_ms`.
+   */
   sends_heartbeats?: boolean;
   /** Whether to skip records whose `tg-expires-at` header is in the past. */
   skip_expired?: boolean;
@@ -1233,17 +1436,26 @@ export type PollResponse = {
   member_epoch: number;
   /** The records, ordered by offset in each partition. Empty if none arrived in time. */
   records: Array<FetchedRecord>;
-  /** Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have them. */
+  /**
+   * Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have
+   * them.
+   */
   rejected: Array<PartitionName>;
   /** With a filter: the number of records scanned. */
   scanned_records?: number;
   /** Gaps in the partitions: records that the group will never receive, or that the log has lost. */
   skipped: Array<SkippedRecords>;
-  /** With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan reached its time or byte limit; send the next request to continue. */
+  /**
+   * With a filter: why the scan stopped. `limit`: the page is full. `end`: no records remain. `budget`: the scan
+   * reached its time or byte limit; send the next request to continue.
+   */
   stopped_by?: string;
 };
 
-/** The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may add fields. */
+/**
+ * The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may
+ * add fields.
+ */
 export type Problem = {
   /** The value that exceeds the limit. */
   actual?: number;
@@ -1311,7 +1523,10 @@ export type Problem = {
   members?: number;
   /** The same as `detail`, on the paths of the Kafka REST proxy's API. */
   message?: string;
-  /** For `offset-changed`: the committed offset, absent if there is none. For `offset-out-of-range` with a cursor: the offset at which to continue. */
+  /**
+   * For `offset-changed`: the committed offset, absent if there is none. For `offset-out-of-range` with a cursor:
+   * the offset at which to continue.
+   */
   next_offset?: number;
   /** The id of the node that the error concerns. */
   node_id?: number;
@@ -1331,7 +1546,12 @@ export type Problem = {
   pointer?: string;
   /** The name of the exceeded quota: a rate quota (a field of `Rate`), `failed_logins` or `producer_ids`. */
   quota?: string;
-  /** For `offset-out-of-range`: `trimmed` or `future`, and with a cursor also `truncated`, `compacted` or `missing`. For `unauthenticated`: whether the credential is `missing`, `invalid`, `expired` or `revoked`. For `transaction-aborted`: why the transaction was aborted, as in `getTransaction`. */
+  /**
+   * A more specific cause, whose values depend on the error code. - `offset-out-of-range`: `trimmed` (below the log
+   * start offset) or `future` (beyond the end). A fetch from a cursor can also get `truncated`, `compacted` or
+   * `missing`. - `unauthenticated`: the credential is `missing`, `invalid`, `expired` or `revoked`. -
+   * `transaction-aborted`: why the transaction was aborted, as in `getTransaction`.
+   */
   reason?: string;
   /** The sequence in the request (`sequence-gap`). */
   received_seq?: number;
@@ -1383,9 +1603,12 @@ export type ProblemItem = {
 export type ProduceRecord = {
   /** The value, as base64. */
   base64?: string;
-  /** How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is stored as the header `tg-deliver-at`. Readers other than queues see the record immediately. */
+  /**
+   * How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is
+   * stored as the header `tg-deliver-at`. Readers other than queues see the record immediately.
+   */
   delay_ms?: number;
-  /** An alternative to `delay_ms`: the time at which the record is due, in ms since 1970-01-01 UTC. */
+  /** An alternative to `delay_ms`: the earliest time at which queues deliver the record, in ms since 1970-01-01 UTC. */
   deliver_at?: number;
   /** The headers, in order. A name can occur more than once. */
   headers?: Array<RecordHeader>;
@@ -1395,7 +1618,10 @@ export type ProduceRecord = {
   key_base64?: string;
   /** The partition. If it is absent, the key determines the partition. */
   partition?: number;
-  /** The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default is 4. It is stored as the header `tg-priority`. */
+  /**
+   * The record's priority in queues whose order is `priority`. Higher values are delivered first, and the default
+   * is 4. It is stored as the header `tg-priority`.
+   */
   priority?: number;
   /** The value, as text. */
   text?: string;
@@ -1403,9 +1629,15 @@ export type ProduceRecord = {
   timestamp?: number;
   /** `true`: the record has no value, and compaction removes its key. */
   tombstone?: boolean;
-  /** How long after its due time queues may still deliver the record, in ms. It is stored as the header `tg-expires-at`. */
+  /**
+   * The record's time to live in queues, in ms, counted from when it becomes due for delivery. It is stored as the
+   * header `tg-expires-at`.
+   */
   ttl_ms?: number;
-  /** The value: any JSON, including `null`. Its bytes are stored exactly as received. If `text`, `base64` or `tombstone` is present, `null` counts as absent. */
+  /**
+   * The value: any JSON, including `null`. Its bytes are stored exactly as received. If `text`, `base64` or
+   * `tombstone` is present, `null` counts as absent.
+   */
   value?: unknown;
 };
 
@@ -1429,7 +1661,10 @@ export type ProduceResult = {
   offset?: number;
   /** The record's partition. */
   partition: number;
-  /** The record's timestamp, in ms since 1970-01-01 UTC. Absent if `offset` is absent, and for a deduplicated retry whose original record was deleted. */
+  /**
+   * The record's timestamp, in ms since 1970-01-01 UTC. Absent if `offset` is absent, and for a deduplicated retry
+   * whose original record was deleted.
+   */
   timestamp?: number;
 };
 
@@ -1443,7 +1678,10 @@ export type ProducedPart = {
 
 /** A producer's id and epoch. */
 export type Producer = {
-  /** The epoch to send with the producer's requests: 0 for an unnamed producer, at least 32768 for a named one. */
+  /**
+   * The epoch to send with the producer's requests. It is 0 for a producer without a name. For a named producer it
+   * is at least 32768, because lower epochs are left for clients to choose themselves.
+   */
   epoch: number;
   /** The producer's name, if it has one. */
   name?: string;
@@ -1457,7 +1695,10 @@ export type ProducerName = {
   epoch: number;
   /** The producer's name. */
   name: string;
-  /** The user that owns the producer name; `User:ANONYMOUS` if the name got its producer id while authentication was disabled. */
+  /**
+   * The user that owns the producer name; `User:ANONYMOUS` if the name got its producer id while authentication was
+   * disabled.
+   */
   principal: string;
 };
 
@@ -1471,7 +1712,10 @@ export type ProducerNamePage = {
 
 /** A partition whose replicas a plan changes. */
 export type ProposedMove = {
-  /** The replicas before the move. If the partition is being moved already, they are the target of that move. */
+  /**
+   * The partition's replicas before the proposed move. If an earlier reassignment is still moving the partition,
+   * this is that reassignment's target.
+   */
   from: Array<number>;
   /** The partition, counted from 0. */
   partition: number;
@@ -1483,7 +1727,10 @@ export type ProposedMove = {
   topic: string;
 };
 
-/** An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the whole object. Setting it requires `alter_configs` on the queue. */
+/**
+ * An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the
+ * whole object. Setting it requires `alter_configs` on the queue.
+ */
 export type PushRequest = {
   /** Maximum number of concurrent requests to the push endpoint. */
   concurrency?: number;
@@ -1517,7 +1764,10 @@ export type PushResult = {
 export type PutUser = {
   /** The groups that the user belongs to. */
   groups?: Array<string>;
-  /** The password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that were created with the old password. API keys stay valid. */
+  /**
+   * The password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that were created with the old
+   * password. API keys stay valid.
+   */
   password?: string;
 };
 
@@ -1536,9 +1786,15 @@ export type QueueDetail = {
   backoff: QueueBackoff;
   /** When the queue was created, in ms since 1970-01-01 UTC. */
   created_at: number;
-  /** True if pushes and dead-lettering have stopped because the credential that set them up is no longer valid. */
+  /**
+   * True if the queue has stopped sending webhook requests and writing dead letters, because the credential with
+   * which they were configured is no longer valid.
+   */
   credential_ended?: boolean;
-  /** The dead-letter topic; empty if dead letters are only counted. */
+  /**
+   * The topic to which the queue copies records that fail permanently. Empty if the queue only counts those
+   * records.
+   */
   dead_letter_topic: string;
   /** The CEL expression that selects the queue's records. */
   filter?: string;
@@ -1550,14 +1806,20 @@ export type QueueDetail = {
   name: string;
   /** What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them. */
   on_expiry: string;
-  /** The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest priority first). */
+  /**
+   * The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest
+   * priority first).
+   */
   order: string;
   /** Whether delivery is paused. */
   paused: boolean;
   push?: QueuePush;
-  /** The user whose permissions apply to the queue's dead letters and pushes. Absent if authentication is disabled, or if the caller lacks `describe_configs` on the queue. */
+  /**
+   * The user whose permissions the queue uses to write dead letters and to send records to its webhook. Absent if
+   * authentication is disabled, or if the caller lacks `describe_configs` on the queue.
+   */
   runs_as?: string;
-  /** The secret that signs the queue's pushes. It is returned only by the request that generated it. */
+  /** The secret that signs the queue's webhook requests. It is returned only by the request that generated it. */
   signing_secret?: string;
   status?: QueueStatus;
   /** The topics that the queue reads. Topics that the caller may not describe are omitted. */
@@ -1574,7 +1836,7 @@ export type QueueKey = {
   key: string;
   /** The number of unfinished records with this key. */
   records: number;
-  /** The state of the key's first record. */
+  /** The delivery state of the first record in this key's backlog. */
   state: string;
   /** The topic. */
   topic: string;
@@ -1628,11 +1890,17 @@ export type QueuePush = {
   url: string;
 };
 
-/** Only in `getQueue`: the status of the queue's pushes. It is reset when the queue is changed or its coordinator moves. */
+/**
+ * The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is
+ * changed or its coordinator moves.
+ */
 export type QueuePushStatus = {
   /** The results of the last 100 push requests, newest first. */
   attempts: Array<PushResult>;
-  /** Whether the circuit breaker is open: the endpoint is considered down and receives only probes. */
+  /**
+   * Whether the circuit breaker is open: the webhook endpoint is considered down and receives only occasional trial
+   * requests.
+   */
   breaker_open: boolean;
   /** The current limit on concurrent requests to the push endpoint. */
   window: number;
@@ -1661,9 +1929,15 @@ export type QueueSeekRange = {
 /** The settings of a queue. A new queue requires `topics`. In an update, omitted fields keep their values. */
 export type QueueSettingsRequest = {
   backoff?: BackoffRequest;
-  /** The dead-letter topic, which is created if it does not exist. The default is `<queue>.dlq`. With an empty string, dead letters are only counted. */
+  /**
+   * The dead-letter topic, which is created if it does not exist. The default is `<queue>.dlq`. An empty string
+   * means no topic: records that fail permanently are then counted, but not copied anywhere.
+   */
   dead_letter_topic?: string;
-  /** Deliver only records for which this CEL expression is true, such as `value.total > 100`. Cannot be changed later. */
+  /**
+   * Deliver only records for which this CEL expression is true, such as `value.total > 100`. Cannot be changed
+   * later.
+   */
   filter?: string;
   /** Where the queue starts reading newly added topics: `earliest` or `latest`. */
   from?: string;
@@ -1675,18 +1949,34 @@ export type QueueSettingsRequest = {
   max_deliveries?: number;
   /** What happens to expired records: `count` only counts them, and `dead_letter` dead-letters them. */
   on_expiry?: string;
-  /** The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest priority first). Cannot be changed later. */
+  /**
+   * The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest
+   * priority first). Cannot be changed later.
+   */
   order?: string;
-  /** Whether the queue is paused. A paused queue neither reads nor delivers records. Existing leases keep running, and workers can still acknowledge their records. */
+  /**
+   * Whether the queue is paused. A paused queue neither reads nor delivers records. Existing leases keep running,
+   * and workers can still acknowledge their records.
+   */
   paused?: boolean;
   push?: PushRequest;
-  /** The user as whom the queue writes dead letters and pushes records, such as `User:shop`. Naming a user other than the caller requires `alter` on the cluster. This field is ignored when a create request checks whether an existing queue has the same settings. */
+  /**
+   * The user whose permissions the queue uses to write dead letters and to send records to its webhook, such as
+   * `User:shop`. Naming a user other than the caller requires `alter` on the cluster. This field is ignored when a
+   * create request checks whether an existing queue has the same settings.
+   */
   runs_as?: string;
-  /** The topics that the queue reads. If a topic is removed from the list, its unfinished records are skipped. */
+  /**
+   * The topics that the queue reads. If a topic is removed from the list, the queue skips that topic's records that
+   * still await delivery or acknowledgement.
+   */
   topics?: Array<string>;
 };
 
-/** One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per part. */
+/**
+ * One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per
+ * part.
+ */
 export type QueueSnapshotPart = {
   /** This part of the encoded snapshot: opaque text of at most 512 KiB, to be passed to `importQueue`. */
   data: string;
@@ -1694,7 +1984,10 @@ export type QueueSnapshotPart = {
   part_count: number;
   /** Identifies the snapshot in the requests for its other parts. */
   snapshot_id: number;
-  /** The partitions that the snapshot covers and that the caller may describe. Listed only in the first part (part 0). */
+  /**
+   * The partitions that the snapshot covers and that the caller may describe. Listed only in the first part (part
+   * 0).
+   */
   sources: Array<QueueSnapshotSource>;
 };
 
@@ -1702,7 +1995,10 @@ export type QueueSnapshotPart = {
 export type QueueSnapshotSource = {
   /** Whether the queue writes its dead letters to this partition, or has done so earlier. */
   dead_letters: boolean;
-  /** The lowest offset in this partition that the queue still has to read or finish processing. Absent if there is none. */
+  /**
+   * The lowest offset in this partition that the queue still has to read or finish processing. Absent if there is
+   * none.
+   */
   first_unfinished_offset?: number;
   /** The number by which the snapshot's encoded data refers to this partition. */
   index: number;
@@ -1714,13 +2010,20 @@ export type QueueSnapshotSource = {
 
 /** A problem that keeps a queue from reading, pushing or dead-lettering records. */
 export type QueueStall = {
-  /** Why the queue has stalled: `limit` (it has reached a limit), `state` (its stored state cannot be read), `scan` (a partition cannot be read), `dead-letters` (dead letters cannot be written) or `push` (records cannot be pushed to the endpoint). */
+  /**
+   * Why the queue has stalled: `limit` (it has reached a limit), `state` (its stored state cannot be read), `scan`
+   * (a partition cannot be read), `dead-letters` (dead letters cannot be written) or `push` (records cannot be
+   * pushed to the endpoint).
+   */
   cause: string;
   /** A human-readable explanation. */
   detail: string;
 };
 
-/** A queue's statistics. Absent in the response to an update, and in a list if the coordinator did not respond. */
+/**
+ * A queue's statistics. The response to a change of the queue omits them. A list of queues omits them for each
+ * queue whose coordinator did not respond.
+ */
 export type QueueStatus = {
   /** The number of records that are blocked by an earlier record with the same key. */
   blocked: number;
@@ -1728,20 +2031,32 @@ export type QueueStatus = {
   dead: number;
   /** The number of records that are being copied to the dead-letter topic. */
   dead_lettering: number;
-  /** The number of records that are waiting for their due time or their backoff. */
+  /** The number of records that are waiting for their scheduled delivery time, or for a retry after a failure. */
   delayed: number;
   /** The number of records that are leased to workers. */
   leased: number;
-  /** The record keys with the largest backlogs. Returned only by `getQueue`, and empty unless the caller may receive records. */
+  /**
+   * The record keys with the largest backlogs. Returned only by `getQueue`, and empty unless the caller may receive
+   * records.
+   */
   longest_keys?: Array<QueueKey>;
-  /** The age of the next ready record in seconds, based on its timestamp or its due time. Absent if none is ready. */
+  /**
+   * The age in seconds of the next record that a worker would receive, measured from its timestamp or its scheduled
+   * delivery time. Absent if no record is ready for delivery.
+   */
   oldest_ready_seconds?: number;
   push?: QueuePushStatus;
-  /** The number of records that a worker can receive now. If the queue delivers in key order, at most one record per key is counted. */
+  /**
+   * The number of records that a worker can receive now. If the queue delivers in key order, at most one record per
+   * key is counted.
+   */
   ready: number;
   /** The number of Kafka share consumers that read this queue. */
   share_consumers: number;
-  /** The problems that currently keep the queue from reading, pushing or dead-lettering records. They never cause records to be dropped. */
+  /**
+   * The problems that currently keep the queue from reading, pushing or dead-lettering records. They never cause
+   * records to be dropped.
+   */
   stalls: Array<QueueStall>;
   totals: QueueTotals;
   /** The number of offsets that the queue has not read yet, including records that its filter will skip. */
@@ -1760,17 +2075,26 @@ export type QueueTotals = {
   dead: number;
   /** Records that expired. */
   expired: number;
-  /** Records that were deleted from their topic before they were finished. A dead letter reports each lost range. */
+  /**
+   * Records that were deleted from their topic before the queue had finished processing them. The queue reports
+   * each lost offset range with a record in its dead-letter topic.
+   */
   lost: number;
   /** Records that were still awaiting delivery or acknowledgement when a seek moved the queue. */
   skipped: number;
 };
 
-/** A record of a queue, with exactly one of `value`, `text`, `base64`, `tombstone` and, on a socket, `omitted`. A dead letter appears with the topic, partition, offset, timestamp and id of its original. */
+/**
+ * A record of a queue, with exactly one of `value`, `text`, `base64`, `tombstone` and, on a socket, `omitted`. A
+ * dead letter appears with the topic, partition, offset, timestamp and id of its original.
+ */
 export type QueuedRecord = {
   /** The value, as base64. */
   base64?: string;
-  /** When peeking at dead letters: the offset in the dead-letter topic, which is used to redrive or discard the record. */
+  /**
+   * When peeking at dead letters: the offset in the dead-letter topic, which is used to redrive or discard the
+   * record.
+   */
   dead_letter_offset?: number;
   /** In a delivery: the attempt number, which is the record's failure count plus one. */
   delivery?: number;
@@ -1782,7 +2106,10 @@ export type QueuedRecord = {
   failures?: number;
   /** The headers, in order. */
   headers?: Array<FetchedHeader>;
-  /** The record's id, which is the same in every delivery from this queue. Workers can use it to detect redeliveries. */
+  /**
+   * The record's id, which is the same in every delivery from this queue. Workers can use it to detect
+   * redeliveries.
+   */
   id: string;
   /** The key, as text. */
   key?: string;
@@ -1813,7 +2140,10 @@ export type QueuedRecord = {
 
 /** The metadata quorum, as one node sees it. */
 export type QuorumDetail = {
-  /** The active controller. Absent if this node has not heard from it recently, or if this node is the leader but cannot reach a majority. */
+  /**
+   * The active controller. Absent if this node has not heard from it recently, or if this node is the leader but
+   * cannot reach a majority.
+   */
   controller?: number;
   /** The voters and the learners, ordered by id. */
   members: Array<QuorumMember>;
@@ -1863,7 +2193,10 @@ export type QuotaList = {
   items: Array<QuotaDetail>;
 };
 
-/** Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one second. */
+/**
+ * Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one
+ * second.
+ */
 export type Rate = {
   /** Bytes of request bodies per second. */
   bytes_in_per_second?: number;
@@ -1871,11 +2204,17 @@ export type Rate = {
   bytes_out_per_second?: number;
   /** Maximum number of concurrent requests, streams and sockets. */
   in_flight?: number;
-  /** Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part of a transaction. */
+  /**
+   * Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part
+   * of a transaction.
+   */
   requests_per_second?: number;
 };
 
-/** Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one second. */
+/**
+ * Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one
+ * second.
+ */
 export type RateDetail = {
   /** Bytes of request bodies per second. */
   bytes_in_per_second?: number;
@@ -1883,7 +2222,10 @@ export type RateDetail = {
   bytes_out_per_second?: number;
   /** Maximum number of concurrent requests, streams and sockets. */
   in_flight?: number;
-  /** Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part of a transaction. */
+  /**
+   * Requests per second. A WebSocket frame counts as a request if it produces, subscribes, joins, seeks or is part
+   * of a transaction.
+   */
   requests_per_second?: number;
 };
 
@@ -1907,7 +2249,10 @@ export type ReassignmentGoal = {
   min_replication_factor?: number;
   /** The ids of the brokers that get the replicas. The default is all brokers that are online and not drained. */
   nodes?: Array<number>;
-  /** The topics to spread. The caller needs the `describe` permission on each. The default is all topics that the caller may describe, including internal topics. */
+  /**
+   * The topics to spread. The caller needs the `describe` permission on each. The default is all topics that the
+   * caller may describe, including internal topics.
+   */
   topics?: Array<string>;
 };
 
@@ -1919,25 +2264,34 @@ export type ReassignmentList = {
 
 /** A proposed reassignment: the partition moves that would balance the requested topics. */
 export type ReassignmentPlan = {
-  /** The partitions whose replicas or replica order would change. Topics are ordered as in the request, or by name if the request lists none. */
+  /**
+   * The partitions whose replicas or replica order would change. Topics are ordered as in the request, or by name
+   * if the request lists none.
+   */
   partitions: Array<ProposedMove>;
 };
 
 /** A worker's request for records. The body can be left out. */
 export type ReceiveRecords = {
-  /** The receipts of earlier records to acknowledge before receiving more. This saves a request and a write. */
+  /** The receipts (delivery tokens) of processed records to acknowledge first. This saves a separate request. */
   ack?: Array<string>;
   /** How values are represented, as in `fetchRecords`. */
   encoding?: string;
   /** The lease duration in ms. Overrides the queue's setting. */
   lease_ms?: number;
-  /** Maximum total size of the records' keys, values and headers, in bytes. The first record is returned even if it is larger. */
+  /**
+   * Maximum total size of the records' keys, values and headers, in bytes. The first record is returned even if it
+   * is larger.
+   */
   max_bytes?: number;
   /** Maximum number of records. */
   max_records?: number;
   /** Maximum time to wait for a record, in ms. */
   max_wait_ms?: number;
-  /** For queues whose order is `key`: the maximum number of records with the same key to return. They must be acknowledged in order. */
+  /**
+   * For queues whose order is `key`: the maximum number of records with the same key to return. They must be
+   * acknowledged in order.
+   */
   per_key?: number;
   /** The worker's name, which is shown to operators with the records that it has leased. */
   worker?: string;
@@ -1983,7 +2337,10 @@ export type RejectItem = {
   receipt: string;
 };
 
-/** The records that are missing between a partition's start and its end. */
+/**
+ * Describes what is missing from the middle of a partition's log: offset ranges that a backup lacked, and
+ * tombstones that compaction removed.
+ */
 export type RemovedRecords = {
   /** Ranges of records that were deleted before a backup copied them, in ascending order. */
   holes: Array<HistoryHole>;
@@ -1999,7 +2356,10 @@ export type ReplaceNode = {
   peer_address?: string;
 };
 
-/** The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset that is out of range is clamped to the start or the end of the partition. */
+/**
+ * The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An
+ * offset that is out of range is clamped to the start or the end of the partition.
+ */
 export type ResetOffsets = {
   /** Reset to the `earliest` record, or to the end (`latest`). */
   at?: string;
@@ -2011,7 +2371,10 @@ export type ResetOffsets = {
   shift_by?: number;
   /** Reset to this number of records before the end. */
   tail?: number;
-  /** Reset to the first record with at least this timestamp, in ms since 1970-01-01 UTC, or to the end if there is no such record. */
+  /**
+   * Reset to the first record with at least this timestamp, in ms since 1970-01-01 UTC, or to the end if there is
+   * no such record.
+   */
   timestamp?: number;
   /** The topics whose offsets are reset. The default is all topics for which the group has offsets. */
   topics?: Array<string>;
@@ -2027,9 +2390,15 @@ export type ResetPlan = {
 
 /** The queues and transactions that were affected by revoking a credential. */
 export type Revocation = {
-  /** The open transactions that were aborted. Absent if a coordinator did not respond in time; its transactions are still aborted. */
+  /**
+   * The open transactions that were aborted. Absent if a coordinator did not respond in time; its transactions are
+   * still aborted.
+   */
   aborted_transactions?: Array<string>;
-  /** The queues that stopped pushing and dead-lettering because they used the revoked credential. To resume a queue, set its `push` or `dead_letter_topic` again. */
+  /**
+   * The queues that stopped sending webhook requests and writing dead letters because they used the revoked
+   * credential. To resume a queue, set its `push` or `dead_letter_topic` again.
+   */
   stalled_queues: Array<string>;
 };
 
@@ -2062,7 +2431,10 @@ export type SearchPage = {
   records: Array<FetchedRecord>;
   /** The number of records that this response covers, whether or not they match. */
   scanned_records: number;
-  /** Why the search stopped: `end` if all offsets were searched, `limit` if the response is full, or `budget` if the time limit was reached. */
+  /**
+   * Why the search stopped: `end` if all offsets were searched, `limit` if the response is full, or `budget` if the
+   * time limit was reached.
+   */
   stopped_by: string;
 };
 
@@ -2092,17 +2464,26 @@ export type SearchTopic = {
   isolation?: string;
   /** Only records with this key. */
   key?: string;
-  /** Whether to search only the partition that `key` maps to. The search then misses records whose producer chose the partition, and records written before partitions were added. */
+  /**
+   * Whether to search only the partition that `key` maps to. The search then misses records whose producer chose
+   * the partition, and records written before partitions were added.
+   */
   key_partition_only?: boolean;
   /** Only records whose key starts with this text. */
   key_prefix?: string;
-  /** A record whose key, value and headers exceed this many bytes is returned as a stub with the field `omitted`. The default is no limit. */
+  /**
+   * A record whose key, value and headers exceed this many bytes is returned as a stub with the field `omitted`.
+   * The default is no limit.
+   */
   max_record_bytes?: number;
   /** Maximum number of records in the response. The response also ends after 4 MiB. */
   max_records?: number;
   /** Which records come first: the `oldest` (the default) or the `newest`. */
   order?: string;
-  /** The partitions and offset ranges to search; by default the whole topic. To continue a search, send the `ranges` from its last response. */
+  /**
+   * The partitions and offset ranges to search; by default the whole topic. To continue a search, send the `ranges`
+   * from its last response.
+   */
   ranges?: Array<SearchRange>;
   /** Whether to skip records whose `tg-expires-at` header is in the past. */
   skip_expired?: boolean;
@@ -2122,7 +2503,10 @@ export type SeekPosition = {
 
 /** The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`. */
 export type SeekQueue = {
-  /** Seek to these positions, in the format that `getQueuePositions` returns. Dead letters that the positions mark as finished are discarded. */
+  /**
+   * Seek to these positions, in the format that `getQueuePositions` returns. A position in the dead-letter topic
+   * discards the dead letters that it marks as finished.
+   */
   positions?: Array<QueueSeekPosition>;
   /** Seek to the first record with at least this timestamp, in ms since 1970-01-01 UTC. */
   timestamp?: number;
@@ -2156,11 +2540,17 @@ export type SettledRecords = {
 export type SignInMethods = {
   /** Whether password sign-in is available, which is the case if any user has a password. */
   password: boolean;
-  /** The OpenID providers that the web console can sign in with: those for which `auth.jwt.<name>.console.client.id` is set. */
+  /**
+   * The OpenID providers that the web console can sign in with: those for which `auth.jwt.<name>.console.client.id`
+   * is set.
+   */
   providers: Array<SignInProvider>;
 };
 
-/** An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it to `createSession`. */
+/**
+ * An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends
+ * it to `createSession`.
+ */
 export type SignInProvider = {
   /** The console's client id at the provider. */
   client_id: string;
@@ -2174,7 +2564,7 @@ export type SignInProvider = {
 
 /** A newly generated secret for signing a queue's webhook requests. */
 export type SigningSecret = {
-  /** The secret that signs the queue's pushes. It is never shown again. */
+  /** The secret that signs the queue's webhook requests. It is never shown again. */
   signing_secret: string;
 };
 
@@ -2184,7 +2574,12 @@ export type SkippedRecords = {
   from_offset: number;
   /** The partition. */
   partition: number;
-  /** `retention`: the records between the two offsets were deleted before they were read. `truncation`: the log lost records that the group had already read, so the group moves back. `compaction`: later tombstones were removed before they were read, and both offsets are equal. Later versions may add reasons. */
+  /**
+   * Why records were skipped. Later versions may add reasons. - `retention`: the records from `from_offset` to
+   * `to_offset` were deleted before the group read them. - `truncation`: the log lost records that the group had
+   * already read, so the group moves back. - `compaction`: tombstones were removed before the group read them. The
+   * group's position does not change.
+   */
   reason: string;
   /** The offset at which the group continues. */
   to_offset: number;
@@ -2192,7 +2587,10 @@ export type SkippedRecords = {
   topic: string;
 };
 
-/** The response to one write request (step) of an open transaction. Its records become visible only after the commit. */
+/**
+ * The response to one write request (step) of an open transaction. Its records become visible only after the
+ * commit.
+ */
 export type StepWritten = {
   /** The offsets written for each entry of the request's `produce` list. */
   produced: Array<ProducedPart>;
@@ -2224,7 +2622,10 @@ export type TokenDetail = {
   expires_at?: number;
   /** The token's public id. */
   id: string;
-  /** The kind of credential: `key` (an API key), `token`, or `ticket` (a reusable credential for one URL path, which `name` then shows). */
+  /**
+   * The kind of credential: `key` (an API key), `token` or `ticket`. A ticket is valid for only one URL path, which
+   * is given in `name`.
+   */
   kind: string;
   /** A human-readable label. */
   name?: string;
@@ -2265,9 +2666,15 @@ export type TokenScope = {
 
 /** Constraints on every record that a token writes. */
 export type TokenWrites = {
-  /** Up to 8 headers that the node adds to each record. A record that already has one of these names (ignoring case) is rejected. Names and values can have up to 255 characters. */
+  /**
+   * Up to 8 headers that the node adds to each record. A record that already has one of these names (ignoring case)
+   * is rejected. Names and values can have up to 255 characters.
+   */
   headers?: { [name: string]: string };
-  /** The key that every record written with the token must have. A record without a key is given this key; a record with a different key is rejected. */
+  /**
+   * The key that every record written with the token must have. A record without a key is given this key; a record
+   * with a different key is rejected.
+   */
   key?: string;
   /** The required key prefix of every record written with the token. An alternative to `key`. */
   key_prefix?: string;
@@ -2277,13 +2684,16 @@ export type TokenWrites = {
 export type TopicDetail = {
   /** All configs, by name. */
   config: { [name: string]: ConfigValue };
-  /** The topic's health report, which lists the current faults of its partitions and of the disk. */
+  /** The topic's health report, which lists current problems such as offline partitions and a full disk. */
   health: Health;
   /** Whether the topic is for Tidegate's internal use. */
   internal: boolean;
   /** The topic's name. */
   name: string;
-  /** The user who owns the topic, and whose resource limits it counts against. Absent if the topic has no owner, or if the caller may not describe the cluster. */
+  /**
+   * The user who owns the topic, and whose resource limits it counts against. Absent if the topic has no owner, or
+   * if the caller may not describe the cluster.
+   */
   owner?: string;
   /** The partitions, ordered by number. */
   partitions: Array<PartitionDetail>;
@@ -2291,7 +2701,10 @@ export type TopicDetail = {
   replication_factor: number;
   /** `true` while the topic is being restored; otherwise absent. */
   restoring?: boolean;
-  /** The topic's id. A topic that is deleted and created again gets a new id. A topic that is restored from a backup keeps its id, unless another topic has that id. */
+  /**
+   * The topic's id. A topic that is deleted and created again gets a new id. A topic that is restored from a backup
+   * keeps its id, unless another topic has that id.
+   */
   topic_id: string;
 };
 
@@ -2305,7 +2718,10 @@ export type TopicDifference = {
   wanted: string;
 };
 
-/** The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore: the topic's leader epochs and missing offset ranges. */
+/**
+ * The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore:
+ * the topic's leader epochs and missing offset ranges.
+ */
 export type TopicHistory = {
   /** The topic's incarnations: the current one, followed by the earlier ones from whose backups it was restored. */
   logs: Array<HistoryLog>;
@@ -2323,11 +2739,11 @@ export type TopicPage = {
 
 /** A topic with its statistics. Partitions that are offline count as empty. */
 export type TopicStatsItem = {
-  /** The number of groups with offsets in the topic, as of the last sample. */
+  /** The number of groups with offsets in the topic, when statistics were last collected. */
   group_count: number;
   /** Whether the topic is for Tidegate's internal use. */
   internal: boolean;
-  /** The lag of the group that is furthest behind in the topic, at the last sample. */
+  /** The largest lag of any consumer group in this topic, in records, when statistics were last collected. */
   lag_records: number;
   /** The topic's name. */
   name: string;
@@ -2371,7 +2787,10 @@ export type TrafficHistory = {
   current: TrafficRates;
   /** The time between two samples in ms. */
   interval_ms: number;
-  /** The samples, oldest first. While more than 1,000 topics are in use, the less busy ones have only recent samples. */
+  /**
+   * The throughput samples, oldest first. While more than 1,000 topics are in use, the less busy ones have only
+   * recent samples.
+   */
   samples: Array<TrafficRates>;
 };
 
@@ -2385,7 +2804,10 @@ export type TrafficRates = {
   records_in: number;
   /** Records sent to readers per second. */
   records_out: number;
-  /** The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average rather than a sample. */
+  /**
+   * The end of the sample interval, in ms since 1970-01-01 UTC. Absent if this object is the 30-second average
+   * rather than a sample.
+   */
   timestamp?: number;
 };
 
@@ -2411,17 +2833,26 @@ export type TransactionBegun = {
 export type TransactionCommitted = {
   /** The weakest durability among the topics that the transaction wrote to: `replicated` or `fsync`. */
   durability: string;
-  /** The offsets written for each entry of the request's `produce` list. Empty for a multi-request transaction, and for a retry whose original results are no longer in memory. */
+  /**
+   * The offsets written for each entry of the request's `produce` list. Empty for a multi-request transaction, and
+   * for a retry whose original results are no longer in memory.
+   */
   produced: Array<ProducedPart>;
   /** The transaction's state, which is always `committed`. */
   state: string;
   /** The transaction's id. */
   transaction_id: string;
-  /** Whether the records and offsets are already visible to every read. If not, they become visible later, for example when an older transaction ends. */
+  /**
+   * Whether the records and offsets are already visible to every read. If not, they become visible later, for
+   * example when an older transaction ends.
+   */
   visible: boolean;
 };
 
-/** A transaction. A completed transaction lists no partitions and no groups. */
+/**
+ * A transaction's state and what it writes to. Once the transaction has completed, `partitions` and `groups` are
+ * empty.
+ */
 export type TransactionDetail = {
   /** The time since the transaction started, in ms. */
   age_ms: number;
@@ -2435,7 +2866,10 @@ export type TransactionDetail = {
   groups: Array<string>;
   /** The partitions that the transaction writes to. Topics that the caller may not describe are omitted. */
   partitions: Array<TransactionPartition>;
-  /** Why the transaction was aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or `coordinator_changed`. */
+  /**
+   * Why the transaction was aborted: `requested`, `timeout`, `fenced`, `step_failed`, `administrator`, `revoked` or
+   * `coordinator_changed`.
+   */
   reason?: string;
   /** `open`, `committed` or `aborted`; `committing` or `aborting` until all partitions know the decision. */
   state: string;
@@ -2447,19 +2881,31 @@ export type TransactionDetail = {
   transactional_id?: string;
 };
 
-/** The consumer group offsets that a transaction commits. A member sends `id`, `member_id` and both cursors. For a group without members, send `id` and `offsets`. */
+/**
+ * The consumer group offsets that a transaction commits. A group member sends `id`, `member_id`, `from_cursor` and
+ * `cursor`. For a group without members, send `id` and `offsets`.
+ */
 export type TransactionGroup = {
   /** The member's cursor (its positions) after the processed records. The transaction commits these offsets. */
   cursor?: string;
-  /** The member's cursor (its positions) before the records that this transaction processed. If the group has committed past it, the response is 409 `offset-changed`. */
+  /**
+   * The member's cursor (its positions) before the records that this transaction processed. If the group has
+   * committed past it, the response is 409 `offset-changed`.
+   */
   from_cursor?: string;
   /** The group's name. */
   id?: string;
   /** The member's name. */
   member_id?: string;
-  /** The offsets to commit. For `expected_next_offset`, a partition without a committed offset counts as 0. */
+  /**
+   * The offsets to commit. When an entry's `expected_next_offset` is checked, a partition without a committed
+   * offset is treated as being at offset 0.
+   */
   offsets?: Array<OffsetItem>;
-  /** On a WebSocket, identifies the group member by the subscription number of its `join` frame, instead of `id` and `member_id`. Committing the transaction then also counts as the member's `ack` frame. */
+  /**
+   * On a WebSocket, identifies the group member by the subscription number of its `join` frame, instead of `id` and
+   * `member_id`. Committing the transaction then also counts as the member's `ack` frame.
+   */
   sub?: number;
 };
 
@@ -2473,7 +2919,10 @@ export type TransactionPage = {
 
 /** The records of a transaction for one topic. Several parts can have the same topic. */
 export type TransactionPart = {
-  /** Makes the write conditional: the partition must have reached this offset and have no record at or after it, ignoring transaction markers and aborted records. Otherwise the response is 409 `offset-mismatch`. */
+  /**
+   * Makes the write conditional: the partition must have reached this offset and have no record at or after it,
+   * ignoring transaction markers and aborted records. Otherwise the response is 409 `offset-mismatch`.
+   */
   expected_offset?: number;
   /** The partition of all records. It is required with `expected_offset`. */
   partition?: number;
@@ -2485,7 +2934,10 @@ export type TransactionPart = {
 
 /** A partition that a transaction writes. */
 export type TransactionPartition = {
-  /** The offset of the transaction's first record, at which readers of committed records wait. Absent until that record is written. */
+  /**
+   * The offset of the transaction's first record, at which readers of committed records wait. Absent until that
+   * record is written.
+   */
   first_offset?: number;
   /** The partition. */
   partition: number;
@@ -2493,7 +2945,11 @@ export type TransactionPartition = {
   topic: string;
 };
 
-/** The queue records that a transaction acknowledges. Each must still be leased, and its lease then lasts until the transaction ends. Otherwise the response is 409 `lease-over` or `lease-lost`, which a retry without an idempotency key also receives. */
+/**
+ * The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a
+ * record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. Retrying a committed
+ * transaction without an idempotency key fails in the same way.
+ */
 export type TransactionQueue = {
   /** The receipts that came with the queue records to acknowledge. List records with the same key in delivery order. */
   ack: Array<string>;
@@ -2525,7 +2981,10 @@ export type UnsearchedRange = {
   to_offset: number;
 };
 
-/** The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each node supports. */
+/**
+ * The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each
+ * node supports.
+ */
 export type UpgradePlan = {
   /** The current cluster version, which determines the data formats that the nodes write. */
   cluster_version: number;
@@ -2541,7 +3000,12 @@ export type UsageItem = {
   limit: number;
   /** The user. Anything that was stored without an owner is attributed to `User:ANONYMOUS`. */
   principal: string;
-  /** The resource, whose name ends with its unit. `producer_names` and `token_bytes` are cluster-wide. `group_bytes` and `replicas` are reported for the coordinator or node on which the user is closest to its limit. The resources that the metric `tidegate_limit_used` lists, such as `request_bytes`, `response_bytes` and `push_connections`, are reported for the responding node. Later versions may add resources. */
+  /**
+   * The name of the limited resource. Later versions may add resources. Where usage is measured depends on the
+   * resource. `producer_names` and `token_bytes` are counted across the cluster. `group_bytes` is counted per
+   * coordinator and `replicas` per node; the one where the user is closest to its limit is shown. The others, such
+   * as `request_bytes`, `response_bytes` and `push_connections`, are counted on the responding node.
+   */
   resource: string;
   /** How much of the resource the user holds. */
   used: number;
@@ -2553,7 +3017,10 @@ export type UsageList = {
   items: Array<UsageItem>;
 };
 
-/** A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate need no entry. */
+/**
+ * A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate
+ * need no entry.
+ */
 export type UserDetail = {
   /** When the user was created, in ms since 1970-01-01 UTC. */
   created_at: number;
@@ -2585,10 +3052,16 @@ export type WantedReplicas = {
   topic: string;
 };
 
-/** One write request (step) of a multi-request transaction, with any of records, group offsets and queue acknowledgements. */
+/**
+ * One write request (step) of a multi-request transaction, with any of records, group offsets and queue
+ * acknowledgements.
+ */
 export type WriteStep = {
   group?: TransactionGroup;
-  /** The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of one produce request and write to at most 1,000 partitions. */
+  /**
+   * The records, grouped into parts that each have one topic. Together, the parts must stay within the limits of
+   * one produce request and write to at most 1,000 partitions.
+   */
   produce?: Array<TransactionPart>;
   queue?: TransactionQueue;
 };
