@@ -85,7 +85,7 @@ impl KvStore {
             Some(next) => keys::log_entry(next).to_vec(),
             None => keys::LOG_END.to_vec(),
         };
-        batch.delete_range(keys::log_entry(0).to_vec(), end);
+        batch.delete_range(keys::log_entry(0), end);
         batch.put(KeyKind::LastPurged.only(), last_purged);
         self.write(batch, SyncMode::Wait)
     }

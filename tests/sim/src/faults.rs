@@ -216,7 +216,9 @@ impl Fault {
                     pick(&[-1, 1, 1]) * pick(&[3_000, 600_000, 10 * 86_400_000, 400 * 86_400_000]),
                 );
                 sleep(self.duration).await;
-                set_wall_offset(machine, 0);
+                if random::one_in(2) {
+                    set_wall_offset(machine, 0);
+                }
             }
             OlderCopy | EmptyDisk => {
                 // A disk is replaced only once, so that no node returns with a disk that the cluster has given up.

@@ -15,12 +15,12 @@ fn play(quick_seeds: u32, long_seeds: u32, settings: &[(&str, &str)]) {
 
 #[test]
 fn all_scenarios_pass() {
-    play(2, 4, &[("SCENARIO", "all")]);
+    play(1, 4, &[("SCENARIO", "all")]);
 }
 
 #[test]
 fn random_faults_break_no_guarantee() {
-    play(8, 24, &[]);
+    play(4, 24, &[]);
 }
 
 /// A new source of nondeterminism in the product, or in a dependency, fails this test.

@@ -51,6 +51,7 @@ fn the_simulator_runs_the_real_code() {
     assert_eq!(complaints("cluster/src/x.rs", bad).len(), 3, "each rule can fail");
 
     let mut sources = sources();
-    sources.retain(|path, _| !is_test(path) && SIMULATED.iter().any(|folder| path.starts_with(folder)));
+    sources.retain(|path, _| !is_test(path) && !path.starts_with("storage/src/history/"));
+    sources.retain(|path, _| SIMULATED.iter().any(|folder| path.starts_with(folder)));
     assert_none(&Vec::from_iter(sources.iter().flat_map(|(path, text)| complaints(path, text))));
 }

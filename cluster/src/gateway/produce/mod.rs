@@ -322,9 +322,10 @@ impl<'g> Produce<'g> {
     /// Prepares the check for a rejection by a replaced leader. `None` in a single-node cluster.
     fn leader_check(&self, sequences: &[BatchSequences]) -> Option<Box<LeaderCheck>> {
         let broker = Some(&self.gateway.broker).filter(|broker| !broker.leaders().is_alone())?.clone();
+        let producer = sequences.iter().flatten().next().map(|(producer, _)| *producer);
         let sequences =
             sequences.first().filter(|it| !it.is_empty() && self.options.expected_offset.is_some()).cloned();
-        Some(Box::new(LeaderCheck { broker, topic: Arc::clone(&self.topic), sequences }))
+        Some(Box::new(LeaderCheck { broker, topic: Arc::clone(&self.topic), sequences, producer }))
     }
 
     /// Returns the validated records without writing them.

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
-use tidegate_types::PartitionIndex;
+use tidegate_types::{PartitionIndex, ProducerSequence};
 use tokio::time::{Instant, timeout_at};
 
 use super::error::{PartialWrite, ProduceError};
@@ -40,6 +40,7 @@ pub(super) struct LeaderCheck {
     /// The producer sequences of an idempotent request with `expected_offset`. An earlier attempt that was written has
     /// made the condition false, so that attempt is looked up at the current leader.
     pub(super) sequences: Option<BatchSequences>,
+    pub(super) producer: Option<ProducerSequence>,
 }
 
 impl LeaderCheck {
@@ -69,7 +70,18 @@ impl LeaderCheck {
 
         let epoch_before = self.topic.partition(*partition).map(|state| state.leader_epoch);
         let has_changed = epoch_before != Some(self.broker.leaders().of(&of)?.epoch);
-        if is_ahead_of_log && has_changed { Err(Error::LeaderUnavailable) } else { Ok(results) }
+        if !(is_ahead_of_log && has_changed) {
+            return Ok(results);
+        }
+
+        // A gap is real if the current leader lacks the missing record too.
+        if let (Error::SequenceGap { expected, .. }, Some(producer)) = (error, self.producer) {
+            let missing = vec![(ProducerSequence { sequence: *expected, ..producer }, 1)];
+            if let [(_, Err(Error::NotWritten))] = search(&self.broker, vec![(of, missing)], deadline).await[..] {
+                return Ok(results);
+            }
+        }
+        Err(Error::LeaderUnavailable)
     }
 }
 

@@ -9,7 +9,6 @@ use tidegate_storage::io::Crash;
 use tidegate_types::{ErrorCode, NodeId};
 use tokio::time::sleep;
 
-use super::health::{fetch_from, gateway_of, retry_on, write_value};
 use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{new_record, read_all, request_to, retry};

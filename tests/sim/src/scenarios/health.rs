@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Fault, FaultKind, FetchRequest, Gateway, GroupPoll, GroupStart, GroupSubscription, Isolation, NewMove, NewTopic,
-    OffsetCommit, OffsetReset, PartitionName, ProduceOptions, StartPosition,
+    Fault, FaultKind, Gateway, GroupPoll, GroupStart, GroupSubscription, NewMove, NewTopic, OffsetCommit,
+    PartitionName, StartPosition,
 };
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_model::security::Resource;
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::steps::*;
 use crate::checks::{PROBE_TOPIC, until_healthy};
-use crate::client::{Failure, decode, fetch_limits, new_record, request_to, retry};
+use crate::client::{Failure, decode, fetch_limits, request_to, retry};
 use crate::workloads::Workload;
 use crate::world::world;
 
@@ -26,39 +26,6 @@ pub const ALL: &[Workload] = scenarios![
     health_names_silent_nodes_and_a_missing_controller,
     the_next_coordinator_removes_only_the_dead_member,
 ];
-
-pub fn gateway_of(node: NodeId) -> &'static Gateway {
-    world().machine(node).gateway().unwrap()
-}
-
-/// Repeats a request on one node until it succeeds or fails with an error that is not transient.
-pub async fn retry_on<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
-    node: NodeId,
-    handler: impl Fn(&'static Gateway) -> F,
-) -> Result<T, Failure> {
-    loop {
-        match request_to(node, "request", &handler).await {
-            Err(failure) if failure.is_transient() => {}
-            result => return result,
-        }
-    }
-}
-
-/// Writes a record without a key, whose value repeats the letter `x`.
-pub async fn write_value(gateway: &Gateway, topic: &str, bytes: usize) -> Result<(), Failure> {
-    let mut produce = gateway.produce(&*gateway.topic(topic)?, ProduceOptions::default())?;
-    produce.push(&new_record(None, Some(&vec![b'x'; bytes])))?;
-    produce.submit()?.wait(Duration::from_secs(4)).await?;
-    Ok(())
-}
-
-/// Returns the offsets of the records that one fetch gets.
-pub async fn fetch_from(gateway: &Gateway, position: StartPosition) -> Result<Vec<u64>, Failure> {
-    let limits = fetch_limits(Duration::ZERO);
-    let request = FetchRequest { position, reset: OffsetReset::Error, limits, isolation: Isolation::Committed };
-    let fetched = gateway.fetch(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), request).await?;
-    Ok(decode(&fetched.batches, 0).iter().map(|record| record.offset).collect())
-}
 
 async fn until_fault(node: NodeId, kind: FaultKind, is_meant: impl Fn(&Fault) -> bool) {
     let shows =

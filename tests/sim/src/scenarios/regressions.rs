@@ -41,7 +41,8 @@ async fn a_replaced_leader_reports_no_sequence_gap() {
     create_topic_on(&[C, A, B]).await;
     retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
 
-    disturb_inbound(C, Effect::Refuse, Duration::from_secs(3));
+    // With the shorter outage, C learns of its successor after it has seen the gap.
+    disturb_inbound(C, Effect::Refuse, Duration::from_millis(crate::random::pick(&[1_500, 5_000])));
     request_to(A, "produce", |gateway| produce(gateway, 1)).await.unwrap();
     let failure = request_to(C, "produce", |gateway| produce(gateway, 2)).await.unwrap_err();
     assert!(failure.is_transient(), "{failure}");

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidegate_cluster::{Gateway, NewTopic, ProduceOptions, RequestIdentity};
+use tidegate_cluster::{
+    FetchRequest, Gateway, Isolation, NewTopic, OffsetReset, ProduceOptions, RequestIdentity, StartPosition,
+};
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_storage::io::Crash;
 use tidegate_types::{NodeId, PartitionIndex, TopicName};
 
 use crate::checks::{eventually, until_healthy};
-use crate::client::{Failure, new_record, request, retry};
+use crate::client::{Failure, decode, fetch_limits, new_record, request, request_to, retry};
 use crate::network::{Effect, Rule};
 use crate::os;
 use crate::world::world;
@@ -80,4 +82,37 @@ pub async fn kill_until_fenced(node: NodeId) {
 
 pub fn restart(node: NodeId) {
     world().machine(node).state.lock().down_until = os::now();
+}
+
+pub fn gateway_of(node: NodeId) -> &'static Gateway {
+    world().machine(node).gateway().unwrap()
+}
+
+/// Repeats a request on one node until it succeeds or fails with an error that is not transient.
+pub async fn retry_on<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
+    node: NodeId,
+    handler: impl Fn(&'static Gateway) -> F,
+) -> Result<T, Failure> {
+    loop {
+        match request_to(node, "request", &handler).await {
+            Err(failure) if failure.is_transient() => {}
+            result => return result,
+        }
+    }
+}
+
+/// Writes a record without a key, whose value repeats the letter `x`.
+pub async fn write_value(gateway: &Gateway, topic: &str, bytes: usize) -> Result<(), Failure> {
+    let mut produce = gateway.produce(&*gateway.topic(topic)?, ProduceOptions::default())?;
+    produce.push(&new_record(None, Some(&vec![b'x'; bytes])))?;
+    produce.submit()?.wait(Duration::from_secs(4)).await?;
+    Ok(())
+}
+
+/// Returns the offsets of the records that one fetch gets.
+pub async fn fetch_from(gateway: &Gateway, position: StartPosition) -> Result<Vec<u64>, Failure> {
+    let limits = fetch_limits(Duration::ZERO);
+    let request = FetchRequest { position, reset: OffsetReset::Error, limits, isolation: Isolation::Committed };
+    let fetched = gateway.fetch(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), request).await?;
+    Ok(decode(&fetched.batches, 0).iter().map(|record| record.offset).collect())
 }

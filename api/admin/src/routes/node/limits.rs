@@ -94,6 +94,8 @@ limits_response! {
     response_files = |limits: &Limits| limits.response_files, 8_192;
     /// Maximum number of connections that the node opens to push queue records to webhook endpoints.
     push_connections = |limits: &Limits| limits.push_connections, 8_192;
+    /// Maximum number of bytes that the node's followers have received from their leaders and not yet written.
+    replication_bytes = |limits: &Limits| limits.replication_bytes, 100_663_296;
     /// Maximum number of partitions of a topic.
     partitions_per_topic = |_: &Limits| limits::PARTITIONS_PER_TOPIC_MAX, 10_000;
     /// Maximum length of a topic's name in characters.
