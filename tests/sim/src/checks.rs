@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tidegate_cluster::{Gateway, Limit, LimitKind, MetadataImage, NodeState, PartitionState, ProduceOptions, Topic};
 use tidegate_storage::io::{Crash, read_small};
-use tidegate_types::{NodeId, Outcome, PartitionIndex, StoredBatches};
+use tidegate_types::{NodeId, Offset, Outcome, PartitionIndex, StoredBatches};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
@@ -100,7 +100,11 @@ pub async fn stays_available(kind: FaultKind, faulty: NodeId) {
             produce.push(&new_record(None, Some(b"probe")))?;
             Ok(produce.submit()?.wait(Duration::from_secs(1)).await?)
         };
-        if node != faulty && client::request_to(node, "probe", produce).await.is_ok() {
+        if node != faulty
+            && let Ok(mut response) = client::request_to(node, "probe", produce).await
+        {
+            let offset = response.partitions.remove(0).receipt.unwrap().last_offset;
+            tokio::task::spawn_local(check_not_stale(faulty, PartitionIndex::new(partition), offset));
             return;
         }
     };
@@ -113,6 +117,16 @@ pub async fn stays_available(kind: FaultKind, faulty: NodeId) {
         sleep(Duration::from_secs(1)).await;
     };
     join_all((0..world().plan.nodes as u32).map(probe)).await;
+}
+
+/// A node with a fault may reject a read, but must not report that the probe topic ends before an acknowledged record.
+async fn check_not_stale(node: NodeId, partition: PartitionIndex, acknowledged: Offset) {
+    let read = |gateway: &'static Gateway| async move {
+        Ok(gateway.offsets(&*gateway.topic(PROBE_TOPIC)?, partition, None).await?)
+    };
+    if let Ok(offsets) = client::request_to(node, "read probe", read).await {
+        assert!(offsets.latest > acknowledged, "node {node} reports a stale end of {PROBE_TOPIC}-{partition}");
+    }
 }
 
 /// Checks that a value that was just acknowledged would survive a power failure on `min.insync.replicas` machines.
@@ -143,7 +157,15 @@ pub async fn eventually(check: impl Fn() -> Result<(), String>) {
 }
 
 pub async fn until_healthy() {
-    eventually(is_healthy).await;
+    let start = os::now();
+    eventually(|| {
+        // The workloads can saturate the slowest disks, and a follower on such a disk never reaches the high watermark.
+        if os::now() - start > RECOVERY_MAX / 3 {
+            world().machines.iter().for_each(|machine| machine.disk().speed_up());
+        }
+        is_healthy()
+    })
+    .await;
     info!("the cluster is healthy");
 }
 

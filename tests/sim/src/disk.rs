@@ -105,6 +105,12 @@ impl Disk {
         Self { files: self.files.after_crash(crash), metadata: Arc::new(metadata.into()), ..self.clone() }
     }
 
+    pub fn speed_up(&self) {
+        let mut behaviour = self.behaviour.lock();
+        behaviour.sync = Duration::from_micros(200);
+        behaviour.restructure = Duration::from_micros(100);
+    }
+
     pub fn fail_metadata_write_after(&self, successful_writes: Option<u64>) {
         self.metadata.lock().writes_until_failure = successful_writes;
     }
