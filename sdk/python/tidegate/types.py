@@ -701,6 +701,7 @@ class LimitsResponse(TypedDict):
     produce_timeout_ms: int
     push_connections: int
     records_per_request: int
+    replication_bytes: int
     response_files: int
     topic_name_bytes: int
 

@@ -1094,6 +1094,8 @@ export type LimitsResponse = {
   push_connections: number;
   /** Maximum number of records in a request. */
   records_per_request: number;
+  /** Maximum number of bytes that the node's followers have received from their leaders and not yet written. */
+  replication_bytes: number;
   /** Maximum number of older log segment files that can be kept open for sending fetch responses. */
   response_files: number;
   /** Maximum length of a topic's name in characters. */
