@@ -126,8 +126,11 @@ impl OwnPartitions {
         let has_news = |now: &PartitionOffsets| {
             !is_of(now, generation) || now.high_watermark > high_watermark || partition.reader().log_start() > log_start
         };
-        let _ = timeout(WATCH_WAIT, partition.watch().wait_for(has_news)).await;
-        self.describe(of)
+        let is_closed = matches!(timeout(WATCH_WAIT, partition.watch().wait_for(has_news)).await, Ok(Err(_)));
+
+        // The caller repeats a successful request immediately, and a closed partition would never make it wait.
+        let state = self.describe(of)?;
+        if is_closed { Err(Error::LeaderUnavailable) } else { Ok(state) }
     }
 
     async fn read(

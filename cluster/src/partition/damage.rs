@@ -43,13 +43,18 @@ impl Partition {
         }))
     }
 
-    /// Reads and verifies up to `max_bytes` from `from` on, also above the high watermark. `None` if `from` has been
-    /// deleted.
+    /// Reads and verifies up to `max_bytes` of the batches between the offsets `from` and `end`. Returns `None` if
+    /// `from` has been deleted.
     ///
     /// # Errors
     /// A disk error.
-    pub(crate) async fn verify(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
-        self.verified(find(&self.reader, ReadRange::uncommitted(from, self.offsets().log_end, max_bytes)).await)
+    pub(crate) async fn verify(
+        &self,
+        from: Offset,
+        end: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<(Bytes, Offset)>, Error> {
+        self.verified(find(&self.reader, ReadRange::uncommitted(from, end, max_bytes)).await)
     }
 
     fn verified<T: Batches>(&self, found: Result<Option<(T, Offset)>, Error>) -> Result<Option<(T, Offset)>, Error> {

@@ -133,12 +133,13 @@ impl PartitionRegistry {
         }
     }
 
-    /// Verifies the acknowledged records of a log, up to the first damage.
+    /// Verifies the acknowledged records of a log, up to the first damage. Later records are left out, because a
+    /// failed sync can tear them, and the automatic repair then removes them.
     async fn scan(&self, partition: &Partition) {
         let end = partition.offsets().high_watermark;
         let mut next = partition.reader().log_start();
         while next < end {
-            let Ok(found) = partition.verify(next, SCAN_STEP_BYTES).await else { return };
+            let Ok(found) = partition.verify(next, end, SCAN_STEP_BYTES).await else { return };
             let (bytes, after) =
                 found.map_or((0, partition.reader().log_start()), |(batches, after)| (batches.len(), after));
             if after <= next {

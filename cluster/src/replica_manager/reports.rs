@@ -23,7 +23,8 @@ impl PartitionRegistry {
         stream::iter(logs)
             .for_each_concurrent(VERIFIED_AT_ONCE, |partition| async move {
                 // Damage raises a fault.
-                let _ = partition.verify(partition.offsets().log_end.saturating_sub(1), 1).await;
+                let end = partition.offsets().log_end;
+                let _ = partition.verify(end.saturating_sub(1), end, 1).await;
             })
             .await;
         self.missing_reports(image)

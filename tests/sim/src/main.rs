@@ -33,6 +33,7 @@ use crate::world::{World, world};
 const CPU_SECONDS_MAX: u64 = 600;
 
 fn main() -> ExitCode {
+    os::exit_on_closed_pipe();
     let Some(seed) = settings::number("SEED") else { return runner::run() };
     let level = settings::text("LOG").as_deref().unwrap_or("info").parse();
     let level = level.unwrap_or_else(|_| settings::reject("LOG must be off, error, warn, info or debug"));
@@ -44,7 +45,6 @@ fn main() -> ExitCode {
     trace::start(seed, level);
 
     World::create(Plan::draw());
-    println!("faults={}", world().plan.faults.len());
     tracing::debug!("{:?}", world().plan);
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -75,6 +75,7 @@ async fn play(seed: u64) {
 }
 
 async fn run_workloads() {
+    println!("faults={}", world().plan.faults.len());
     let workloads = workloads::draw();
     info!("{} nodes, with the workloads {workloads:?}", world().plan.nodes);
     let clients = Vec::from_iter(workloads.iter().map(|workload| spawn_local((workload.run)())));

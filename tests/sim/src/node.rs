@@ -131,9 +131,9 @@ impl Machine {
             process.runtime.get_or_init(|| runtime.handle().clone());
             let result = runtime.block_on(Box::pin(process.run(self.id, self.disk())));
 
-            // The remaining tasks keep running until the process has exited.
+            // The remaining tasks keep running for long enough that the scheduler detects a busy loop.
             info!("the process exits: {result:?}");
-            runtime.block_on(async { tokio::time::sleep(random::millis(..50)).await });
+            runtime.block_on(async { tokio::time::sleep(random::millis(250..400)).await });
             self.crash(Crash::Kill, random::millis(500..2_000));
             loop {
                 std::thread::park();
@@ -237,6 +237,9 @@ impl Process {
         broker.drain();
         sampling.await.unwrap();
         queues.await.unwrap();
+
+        // A real node waits here for its client connections to close.
+        tokio::time::sleep(random::millis(..800)).await;
         broker.stop().await;
     }
 }

@@ -158,7 +158,7 @@ async fn use_scratch_topic(gateway: &Gateway) -> Result<(), Failure> {
 /// In some runs, adds the spare node, and may then remove one of the other nodes.
 async fn exchange_node() {
     let plan = &world().plan;
-    if plan.nodes == 1 || plan.is_one_at_a_time || !one_in(4) {
+    if plan.nodes == 1 || plan.is_one_at_a_time || settings::text("ACTIONS").is_some() || !one_in(4) {
         return;
     }
 

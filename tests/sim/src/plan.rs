@@ -36,6 +36,9 @@ impl Plan {
     pub fn draw() -> Self {
         let nodes = pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5]);
         let nodes = if is_scenario() { 3 } else { settings::number("NODES").unwrap_or(nodes) };
+        if ![1, 3, 5].contains(&nodes) {
+            settings::reject("NODES must be 1, 3 or 5");
+        }
         let voters = if nodes == 5 { pick(&[3, 5]) } else { nodes };
         let chosen = settings::choices("FAULTS", FaultKind::ALL);
         let is_one_at_a_time = nodes > 1 && one_in(4) && chosen.iter().flatten().all(|kind| kind.applies(nodes, true));

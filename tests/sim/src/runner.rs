@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::{scenarios, settings};
 
 /// The folders whose log statements the coverage report lists. Nodes log when they take a rare branch.
-const COVERED: [&str; 3] = ["cluster", "storage/src", "tests/sim/src"];
+const COVERED: [&str; 2] = ["cluster", "storage/src"];
 
 /// What one process has printed.
 struct Run {
@@ -79,6 +79,12 @@ pub fn run() -> ExitCode {
     let minutes = settings::number("MINUTES").unwrap_or(if count.is_some() { u64::MAX } else { 1 });
     let failures_max = settings::number("FAILURES").unwrap_or(1);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    if count == Some(0) || minutes == 0 || failures_max == 0 {
+        settings::reject("these settings would play no seed");
+    }
+
+    let commit = Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(root()).output();
+    let commit = commit.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
     println!("playing seeds from {first} on {cores} cores");
 
     let start = Instant::now();
@@ -114,7 +120,7 @@ pub fn run() -> ExitCode {
         totals.simulated_seconds / totals.core_seconds,
     );
     let Some((seed, run)) = totals.failures.first_key_value() else { return ExitCode::SUCCESS };
-    report_failure(*seed, run);
+    report_failure(*seed, run, &commit);
     ExitCode::FAILURE
 }
 
@@ -123,15 +129,13 @@ fn root() -> &'static Path {
 }
 
 /// Prints how to replay a failure, and then leaves out each fault without which the same check still fails.
-fn report_failure(seed: u64, failed: &Run) {
-    let commit = Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(root()).output();
-    let commit = commit.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
+fn report_failure(seed: u64, failed: &Run, commit: &str) {
     let overrides = ["NODES", "WORKLOADS", "FAULTS", "ACTIONS", "SCENARIO"]
         .iter()
         .filter_map(|name| Some(format!(" {name}={}", settings::text(name)?)));
     let command = format!("make sim SEED={seed}{}", String::from_iter(overrides));
     println!("to replay it at commit {commit}: {command}");
-    if settings::number("SHRINK") == Some(0) {
+    if settings::number("SHRINK") == Some(0) || failed.failed_check().is_none() || scenarios::selected().is_some() {
         return;
     }
 
@@ -167,7 +171,7 @@ fn report_coverage(reached: &BTreeMap<String, u64>) {
 fn find_log_statements(path: &str, found: &mut Vec<(String, String)>) {
     for entry in root().join(path).read_dir().into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if !name.starts_with("tests") && name != "runner.rs" {
+        if !name.starts_with("tests") {
             find_log_statements(&format!("{path}/{name}"), found);
         }
     }

@@ -79,7 +79,9 @@ pub fn start(seed: u64, printed: LevelFilter) {
         let place = panic.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
         let message = panic.payload_as_str().unwrap_or_default().replace('\n', " ");
         println!("failure={place} at {:.3?} on {}: {message}", os::now(), os::process_name());
-        if std::env::var_os("RUST_BACKTRACE").is_some() && !place.starts_with("tests/") {
+        if std::env::var_os("RUST_BACKTRACE").is_some()
+            && (!place.starts_with("tests/") || message.starts_with("busy loop"))
+        {
             println!("{}", std::backtrace::Backtrace::capture());
         }
         finish(seed, 1);

@@ -28,3 +28,11 @@ fn random_faults_break_no_guarantee() {
 fn a_seed_with_all_workloads_has_the_same_trace_twice() {
     play(1, 2, &[("WORKLOADS", "all"), ("NODES", "3"), ("TWICE", "1")]);
 }
+
+#[test]
+fn settings_that_would_test_nothing_are_rejected() {
+    for (name, value) in [("SEEDS", "0"), ("FAILURES", "0"), ("NODES", "2")] {
+        let output = Command::new(env!("CARGO_BIN_EXE_sim")).env_clear().env(name, value).output().unwrap();
+        assert_eq!(output.status.code(), Some(2), "{name}={value}");
+    }
+}

@@ -171,7 +171,10 @@ impl Partition {
     ) -> Result<Option<(BodyPart, Offset)>, Error> {
         let end = if problem == Some(FollowerProblem::DiskFull) { from } else { self.offsets().log_end };
         if problem == Some(FollowerProblem::BadBatch) {
-            return Ok(self.verify(from, FETCH_BYTES_MAX).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
+            return Ok(self
+                .verify(from, end, FETCH_BYTES_MAX)
+                .await?
+                .map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
         if from >= end || self.reader.bytes_from(from) < FILE_BYTES_MIN {
             return Ok(find(&self.reader, ReadRange::uncommitted(from, end, FETCH_BYTES_MAX))

@@ -2,7 +2,7 @@
 //!
 //! The linker prefers these definitions to the C library's, so the standard library, tokio, parking_lot and openraft
 //! call them without being changed. A thread that is not part of a simulation gets the real functions. The arguments
-//! are those of Linux's manual pages, and every caller has promised that its pointers are valid.
+//! follow Linux's manual pages, and every caller has promised that its pointers are valid.
 
 #![expect(unsafe_code, reason = "this is the simulator's only interface to the C library")]
 
@@ -57,6 +57,11 @@ pub fn pin_to_cpu(index: usize) {
 /// Makes the kernel end the process after this much CPU time, because the scheduler cannot interrupt an endless loop.
 pub fn limit_cpu_time(seconds: u64) {
     unsafe { libc::setrlimit(libc::RLIMIT_CPU, &libc::rlimit { rlim_cur: seconds, rlim_max: seconds }) };
+}
+
+/// Makes the process end quietly when a reader such as `head` closes its output.
+pub fn exit_on_closed_pipe() {
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
 }
 
 /// Ends the process without running destructors, which could wait for threads that will never run again.

@@ -10,7 +10,7 @@ use tidegate_cluster::{
     TopicChange, TopicCursor, TransactionOptions,
 };
 use tidegate_model::security::{AuditKind, AuditedRequest, Resource};
-use tidegate_storage::io::Crash;
+use tidegate_storage::io::{Crash, Failure, FaultPlan, Operation};
 use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
@@ -34,6 +34,8 @@ pub const ALL: &[Workload] = scenarios![
     a_replica_forgets_the_producers_of_unreplicated_records,
     a_replaced_coordinator_fences_no_member,
     a_lagging_node_does_not_deny_the_first_transaction,
+    the_scan_ignores_a_torn_unacknowledged_record,
+    a_reader_does_not_spin_on_a_closed_partition,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -163,7 +165,6 @@ async fn coordinators_do_not_spin_after_the_metadata_store_fails() {
     let find = async |gateway: &'static Gateway| Ok(gateway.find_coordinator(Resource::group("group")).await?);
     retry("find coordinator", find).await.unwrap();
 
-    // Under load, Raft is still waiting for a log write when another write fails, so the node keeps running.
     for successful_writes in 10..14 {
         until_healthy().await;
         let controller = world().machine(A).gateway().unwrap().describe_cluster().controller.unwrap();
@@ -249,4 +250,35 @@ async fn a_lagging_node_does_not_deny_the_first_transaction() {
     {
         assert!(failure.is_transient(), "{failure}");
     }
+}
+
+/// The background scan runs between a failed sync and the repair. The run's final check requires a healthy cluster.
+async fn the_scan_ignores_a_torn_unacknowledged_record() {
+    create_topic_on(&[A]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+
+    let files = world().machine(A).disk().files;
+    let failure = Failure { on: Some(Operation::Sync), skip: 0, times: u64::MAX, kind: std::io::ErrorKind::Other };
+    files.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+    request_to(A, "produce", |gateway| produce(gateway, 1)).await.unwrap_err();
+    let within_second_batch = 190;
+    files.flip_bit(format!("/data/{TOPIC}-0/{:020}.log", 0).as_ref(), within_second_batch, 0).unwrap();
+
+    sleep(world().plan.broker_config(A).scan_pause).await;
+    files.set_plan(FaultPlan::default());
+}
+
+/// Without a controller, B is still the leader when it closes its logs. The scheduler detects the loop.
+async fn a_reader_does_not_spin_on_a_closed_partition() {
+    create_topic_on(&[B]).await;
+    let open =
+        async |gateway: &'static Gateway| Ok(gateway.open_log(&*gateway.topic(TOPIC)?, PartitionIndex::new(0)).await?);
+    let _log = request_to(B, "open log", open).await.unwrap();
+
+    for node in [A, C] {
+        world().machine(node).crash(Crash::Kill, Duration::from_secs(6));
+    }
+    let process = world().machine(B).process().unwrap();
+    process.terminate.cancel();
+    process.ended.cancelled().await;
 }
