@@ -39,18 +39,23 @@ impl PartitionRegistry {
 
         let reports = leaderless.filter_map(|(topic, index, state)| {
             let leader_epoch = state.leader_epoch;
+            let is_damaged = self.faults.has(FaultKind::ReplicaDamaged, topic.id, index);
+            let is_compared =
+                state.eligible.len() > 1 && state.eligible.contains(&me) && !topic.config.unclean_election;
             let log_end = match topics.get(&topic.id)?.slots.get(&index)?.partition() {
                 Some(partition) => {
                     let offsets = Some(partition.offsets())
                         .filter(|now| now.role == RoleChange::Following { leader: None, epoch: leader_epoch })?;
                     Some(LogEnd::below(offsets.log_end, &partition.reader().epochs()))
                 }
+                // A log that could not be opened, but is not damaged, may be the only one with the latest records. The
+                // election must wait for it, as it does for a node that is down.
+                None if is_compared && !is_damaged => return None,
                 None => None,
             };
             // No log has records of an epoch that has not begun, unless its files are wrong.
             let log_end = log_end.filter(|log_end| log_end.epoch <= Some(leader_epoch));
-            let log_end = log_end
-                .filter(|_| state.eligible.len() <= 1 || !self.faults.has(FaultKind::ReplicaDamaged, topic.id, index));
+            let log_end = log_end.filter(|_| state.eligible.len() <= 1 || !is_damaged);
             (state.election.reports.get(&me) != Some(&log_end)).then_some(LogReport {
                 partition: (topic.id, index),
                 leader_epoch,

@@ -10,7 +10,7 @@ use tidegate_cluster::{
     TopicChange, TopicCursor, TransactionOptions,
 };
 use tidegate_model::security::{AuditKind, AuditedRequest, Resource};
-use tidegate_storage::io::{Crash, Failure, FaultPlan, Operation};
+use tidegate_storage::io::{Crash, Failure, FaultPlan, Io as _, Operation};
 use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
@@ -36,6 +36,7 @@ pub const ALL: &[Workload] = scenarios![
     a_lagging_node_does_not_deny_the_first_transaction,
     the_scan_ignores_a_torn_unacknowledged_record,
     a_reader_does_not_spin_on_a_closed_partition,
+    an_election_waits_for_a_log_that_cannot_be_opened_yet,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -281,4 +282,27 @@ async fn a_reader_does_not_spin_on_a_closed_partition() {
     let process = world().machine(B).process().unwrap();
     process.terminate.cancel();
     process.ended.cancelled().await;
+}
+
+/// B returns with older logs. C has the latest record, but an I/O error keeps its log closed for a few seconds.
+async fn an_election_waits_for_a_log_that_cannot_be_opened_yet() {
+    create_topic_on(&[B, C]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+    let copy = world().machine(B).disk().after(Crash::KeepAll);
+    retry("produce", |gateway| produce(gateway, 1)).await.unwrap();
+
+    for node in [A, B, C] {
+        world().machine(node).crash(Crash::Kill, Duration::ZERO);
+    }
+    world().machine(B).state.lock().disk.files = copy.files;
+    let files = world().machine(C).disk().files;
+    let unreadable = format!("/data/{TOPIC}-0/truncation-checkpoint");
+    files.create_dir_all(unreadable.as_ref()).unwrap();
+
+    until("all nodes have started", || world().gateways().count() == 3).await;
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(gateway_of(A).topic(TOPIC).unwrap().partitions[0].leader, None);
+
+    files.remove_dir_all(unreadable.as_ref()).unwrap();
+    assert_eq!(retry("produce", |gateway| produce(gateway, 2)).await.unwrap(), 2);
 }
