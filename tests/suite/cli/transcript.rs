@@ -186,8 +186,7 @@ fn without_numbers(text: &str) -> String {
         while masked.contains("N.N") || masked.contains("N,N") {
             masked = masked.replace("N.N", "N").replace("N,N", "N");
         }
-        // The names of the bench's topics are hexadecimal, even if all their digits are decimal.
-        masked.replace("bench-N", "bench-H")
+        masked
     };
     let mut out = String::new();
     for line in text.lines() {
@@ -202,7 +201,9 @@ fn without_numbers(text: &str) -> String {
         }
         out.push_str(&format!("{indent}{}\n", words.join(" ")));
     }
-    out
+
+    // The names of the bench's topics and its hashes are hexadecimal, even if all their digits are decimal.
+    out.replace("bench-N", "bench-H").replace(r#""hash": "N""#, r#""hash": "H""#)
 }
 
 /// Checks a transcript against a new node.
@@ -216,4 +217,13 @@ pub(super) fn check(name: &str) {
         ("~", person.home.path().to_str().unwrap().to_owned()),
     ];
     Scene { person: &person, names, measures: name == "measures.txt" }.check(name);
+}
+
+/// A random hexadecimal number sometimes has only decimal digits, and must be masked like any other.
+#[test]
+fn hexadecimal_numbers_are_masked_whatever_their_digits() {
+    for digits in ["0123456789abcdef", "0123456789012345"] {
+        let output = format!(r#""topic": "bench-{digits}", "hash": "{digits}", "records": 50"#);
+        assert_eq!(without_numbers(&output).trim_end(), r#""topic": "bench-H", "hash": "H", "records": N"#);
+    }
 }
