@@ -40,7 +40,7 @@ use super::replication::high_watermark::PartitionOffsets;
 use super::replication::in_sync::InSyncContext;
 use super::role::Assignment;
 use crate::faults::Reporter;
-use crate::idempotence::MemoryUsage;
+use crate::idempotence::{FirstSequences, MemoryUsage};
 
 pub(super) struct LogTask {
     id: TopicPartition,
@@ -103,6 +103,10 @@ impl LogTask {
     /// The offsets of the partition. The channel is closed when the log is.
     pub(super) fn offsets(&self) -> watch::Receiver<PartitionOffsets> {
         self.offsets.subscribe()
+    }
+
+    pub(super) fn first_sequences(&self) -> FirstSequences {
+        self.leader.first_sequences.clone()
     }
 
     /// Runs until the partition is closed or its last handle is dropped.

@@ -68,6 +68,7 @@ pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;
 use crate::faults::Reporter;
+use crate::idempotence::FirstSequences;
 use crate::limits::{Limit, LimitKind, Permits};
 use crate::stored::append::{
     Acks, Append, AppendReceipt, AppendReply, BatchSequences, Payload, PendingAppend, Redirect,
@@ -95,6 +96,7 @@ pub(crate) struct Partition {
     reader: LogReader,
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
+    first_sequences: FirstSequences,
     /// The topic's highest partition count seen by an idempotency key lookup (`find_key`). A lookup with a higher count
     /// must first wait for the write in progress, which may contain the key.
     checked_partitions: AtomicU32,
@@ -187,6 +189,7 @@ impl Partition {
             tasks.clone(),
         );
         let offsets = task.offsets();
+        let first_sequences = task.first_sequences();
         spawn(task.run(inbox));
         let partition = Arc::new(Self {
             id,
@@ -202,6 +205,7 @@ impl Partition {
             reader,
             compactor,
             keys,
+            first_sequences,
             checked_partitions: AtomicU32::new(0),
             context,
             tasks,
@@ -232,6 +236,10 @@ impl Partition {
     /// The idempotency keys that the partition remembers.
     pub(crate) fn keys(&self) -> &SharedIdempotencyKeys {
         &self.keys
+    }
+
+    pub(crate) fn first_sequences(&self) -> &FirstSequences {
+        &self.first_sequences
     }
 
     /// The metrics of the partition and its topic.

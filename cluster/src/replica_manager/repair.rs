@@ -15,7 +15,7 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::command::PartitionId;
 use tidegate_model::metadata::election::LossRisk;
 use tidegate_model::metadata::image::{PartitionState, Topic};
-use tidegate_types::{LeaderEpoch, NodeId, TopicPartition};
+use tidegate_types::{LeaderEpoch, NodeId, TopicId, TopicPartition};
 use tokio::time::sleep;
 
 use super::registry::{PartitionRegistry, Slot};
@@ -127,18 +127,18 @@ impl PartitionRegistry {
                 self.all_open().iter().map(|(topic, partition)| (topic.id, partition.id().partition)).collect();
             for (topic, index) in ids {
                 if let Some(partition) = self.replica(topic, index) {
-                    self.scan(&partition).await;
+                    self.scan(topic, &partition).await;
                 }
             }
         }
     }
 
-    /// Verifies the acknowledged records of a log, up to the first damage. Later records are left out, because a
-    /// failed sync can tear them, and the automatic repair then removes them.
-    async fn scan(&self, partition: &Partition) {
+    /// Verifies the acknowledged records of a log, up to the first damage. The scan stops while the log waits for its
+    /// automatic repair, because a failed sync can tear the unsynced records, and that repair then removes them.
+    async fn scan(&self, topic: TopicId, partition: &Partition) {
         let end = partition.offsets().high_watermark;
         let mut next = partition.reader().log_start();
-        while next < end {
+        while next < end && !self.faults.has(FaultKind::PartitionReadOnly, topic, partition.id().partition) {
             let Ok(found) = partition.verify(next, end, SCAN_STEP_BYTES).await else { return };
             let (bytes, after) =
                 found.map_or((0, partition.reader().log_start()), |(batches, after)| (batches.len(), after));

@@ -167,6 +167,8 @@ struct ProducerFiles {
     unaligned: Vec<Offset>,
     /// The base offsets of the segments whose aborted transaction index (`.txnindex`) must be rewritten or removed.
     stale_indexes: BTreeSet<Offset>,
+    /// Whether the file `truncation-producers` may exist.
+    is_set_aside: bool,
 }
 
 impl PartitionLog {
@@ -240,7 +242,12 @@ impl PartitionLog {
         self.checkpoints.high_watermark.get().min(self.log_end).max(self.log_start())
     }
 
+    /// Moves the log's ends. A truncation, which may also remove synced records, sets them itself.
     fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
+        assert!(synced_end >= self.synced_end, "only a truncation removes synced records");
+        assert!(synced_end <= log_end, "only records in the log are synced");
+        assert!(self.log_start() <= synced_end, "records are synced before they are deleted");
+
         self.log_end = log_end;
         self.synced_end = synced_end;
         self.ends.set(log_end, synced_end);
@@ -310,6 +317,7 @@ impl PartitionLog {
     /// remains writable. Any other failure returns [`Error::Poisoned`], and so do all later writes.
     pub fn append(&mut self, batches: &[SequencedBatch]) -> Result<(), Error> {
         self.check_poison()?;
+        assert!(self.truncation.is_none(), "recovery would remove records that follow an unfinished truncation");
         let end = end_of(batches, self.log_end);
         let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
         self.disk.free_space.take(bytes)?;

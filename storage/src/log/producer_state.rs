@@ -10,6 +10,7 @@
 //! deleted batches. It is written whenever the log has grown by the size of the file, and before batches that it does
 //! not yet cover are deleted.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use tidegate_types::{BatchHeader, Moment, Offset, SequencedBatch, limits};
@@ -22,6 +23,10 @@ use crate::files::segment_files::{file_name, parse_file_name_of, remove_if_there
 use crate::io::{File, read_small, write_atomically};
 use crate::producer_state::{HistoryCoverage, ProducerState, kafka_snapshot, state_file};
 use crate::transactions::INDEX_SUFFIX;
+
+/// Holds the producer state of the records that a truncation keeps, in the `.idempotency` format, until that state is
+/// saved again.
+const SET_ASIDE_FILE: &str = "truncation-producers";
 
 impl PartitionLog {
     pub fn producers(&self) -> &ProducerState {
@@ -59,6 +64,41 @@ impl PartitionLog {
         Ok(true)
     }
 
+    /// Prepares a truncation by saving the producer state of the batches below `end` in a file that the truncation does
+    /// not remove. With `None`, only removes such a file, which may describe records that are about to be truncated.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(super) fn set_producers_aside(&mut self, end: Option<Offset>) -> Result<(), Error> {
+        let io = self.disk.io.as_ref();
+        let path = self.directory.join(SET_ASIDE_FILE);
+        let mut kept = ProducerState::new(self.config.keys, self.now);
+
+        if end.is_some_and(|end| kept.adopt(&self.producers, end)) {
+            self.producer_files.is_set_aside = true;
+            return write_atomically(io, &path, &state_file::encode(&kept)).map_err(Error::io("write", &path));
+        }
+        self.remove_producers_set_aside()
+    }
+
+    fn remove_producers_set_aside(&mut self) -> Result<(), Error> {
+        if self.producer_files.is_set_aside {
+            let io = self.disk.io.as_ref();
+            remove_if_there(io, &self.directory.join(SET_ASIDE_FILE))?;
+            io.sync_dir(&self.directory).map_err(Error::io("sync directory", &self.directory))?;
+            self.producer_files.is_set_aside = false;
+        }
+        Ok(())
+    }
+
+    /// Moves the producer state that a finished truncation has set aside into a regular state file. If that fails, the
+    /// next startup tries again. The log must be synced.
+    pub(super) fn retire_producers_set_aside(&mut self) {
+        if self.producer_files.is_set_aside && self.save_producers_again() {
+            let _ = self.remove_producers_set_aside();
+        }
+    }
+
     pub(super) fn note_producers(&mut self, batches: &[SequencedBatch]) {
         for batch in batches {
             let [_, tail] = batch.parts();
@@ -90,10 +130,11 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the producer state after it has changed without an append. The log must be synced.
-    pub(super) fn save_producers_again(&mut self) {
+    /// Saves the producer state after it has changed without an append. Returns whether it is on disk. The log must be
+    /// synced.
+    pub(super) fn save_producers_again(&mut self) -> bool {
         self.producer_files.saved.take_if(|saved| *saved == self.log_end);
-        self.save_producers();
+        self.save_producers()
     }
 
     /// Saves the producer state as of the log end offset. Returns whether it is on disk. The log must be synced.
@@ -170,9 +211,8 @@ impl PartitionLog {
         let rules = self.config.keys;
         let mut transactions = None;
         for at in saved.iter().rev() {
-            if let Some(producers) =
-                self.read_producer_file(*at, state_file::SUFFIX, |bytes| state_file::decode(bytes, rules, now))?
-            {
+            let path = self.directory.join(file_name(*at, state_file::SUFFIX));
+            if let Some(producers) = self.read_producer_file(&path, |bytes| state_file::decode(bytes, rules, now))? {
                 transactions = Some(std::mem::take(&mut *producers.transactions.write()));
                 self.producers.become_like(producers);
                 self.producer_files.saved = Some(*at);
@@ -199,9 +239,16 @@ impl PartitionLog {
         self.producer_files.bytes_since_saved = read_bytes;
         self.producer_files.bytes_since_snapshot = read_bytes;
         for at in snapshots.iter().rev().filter(|at| **at > from) {
-            if let Some(entries) = self.read_producer_file(*at, kafka_snapshot::SUFFIX, kafka_snapshot::decode)? {
+            let path = self.directory.join(file_name(*at, kafka_snapshot::SUFFIX));
+            if let Some(entries) = self.read_producer_file(&path, kafka_snapshot::decode)? {
                 self.producers.fill_up(entries);
                 break;
+            }
+        }
+        if self.producer_files.is_set_aside {
+            let path = self.directory.join(SET_ASIDE_FILE);
+            if let Some(kept) = self.read_producer_file(&path, |bytes| state_file::decode(bytes, rules, now))? {
+                self.producers.adopt(&kept, self.log_end);
             }
         }
         self.producer_files.snapshot = snapshots.last().copied().filter(|at| *at == self.log_end);
@@ -229,6 +276,7 @@ impl PartitionLog {
         for entry in io.list(&self.directory).map_err(Error::io("list", &self.directory))? {
             let of = |suffix| parse_file_name_of(&entry.name, suffix);
             self.producer_files.stale_indexes.extend(of(INDEX_SUFFIX));
+            self.producer_files.is_set_aside |= entry.name == SET_ASIDE_FILE;
             match (of(state_file::SUFFIX), of(kafka_snapshot::SUFFIX)) {
                 (Some(at), _) if at <= self.log_end => saved.push(at),
                 (_, Some(at)) if at <= self.log_end => snapshots.push(at),
@@ -248,15 +296,9 @@ impl PartitionLog {
     }
 
     /// Reads and decodes a file. `None` if it is damaged.
-    fn read_producer_file<T>(
-        &self,
-        at: Offset,
-        suffix: &str,
-        decode: impl FnOnce(&[u8]) -> Option<T>,
-    ) -> Result<Option<T>, Error> {
-        let path = self.directory.join(file_name(at, suffix));
-        let decoded = match read_small(self.disk.io.as_ref(), &path) {
-            Err(error) if !is_unreadable(&error) => return Err(Error::io("read", &path)(error)),
+    fn read_producer_file<T>(&self, path: &Path, decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, Error> {
+        let decoded = match read_small(self.disk.io.as_ref(), path) {
+            Err(error) if !is_unreadable(&error) => return Err(Error::io("read", path)(error)),
             bytes => bytes.ok().flatten().and_then(|bytes| decode(&bytes)),
         };
         if decoded.is_none() {

@@ -111,7 +111,7 @@ impl PartitionLog {
         self.write_manifest(self.active_entry)?;
         self.has_abandoned_swap = false;
         segments.splice(at..at + replaces.len(), [Arc::clone(&segment)]);
-        self.shared.segments.store(Arc::new(segments));
+        self.shared.set_segments(segments);
         if has_aborts {
             self.forget_aborts_below(cleaned_end);
             self.save_producers_again();

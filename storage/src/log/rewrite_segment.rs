@@ -131,7 +131,7 @@ impl PartitionLog {
         let mut segments = Vec::clone(&self.shared.segments.load());
         segments.pop();
         segments.push(Arc::clone(active.shared()));
-        self.shared.segments.store(Arc::new(segments));
+        self.shared.set_segments(segments);
         self.active = Some(active);
         self.must_reload_producers |= end < self.log_end;
         self.set_ends(end, end);

@@ -52,6 +52,9 @@ impl PartitionLog {
     /// Like [`PartitionLog::roll`]. `may_have_gaps` says whether the segment being sealed may have offset gaps.
     pub(super) fn roll_with_gaps(&mut self, may_have_gaps: bool) -> Result<(), Error> {
         self.finish_active()?;
+        assert!(self.synced_end == self.log_end, "only the last segment can have unsynced records");
+        assert!(self.unsettled_key().is_none(), "a sealed segment does not depend on the journal");
+
         let active = self.active.as_ref().ok_or_else(no_active_segment)?;
         let entry = match active.write_indexes(self.disk.io.as_ref(), self.log_end) {
             Ok(entry) => Some(entry),
@@ -78,7 +81,7 @@ impl PartitionLog {
         let mut segments = Vec::clone(&self.shared.segments.load());
         segments.pop();
         segments.extend([sealed, Arc::clone(next.shared())]);
-        self.shared.segments.store(Arc::new(segments));
+        self.shared.set_segments(segments);
         self.active = Some(next);
         self.manifest.extend(entry);
         self.recorded_bytes = 0;
@@ -127,6 +130,8 @@ impl PartitionLog {
     /// # Errors
     /// [`Error::Io`].
     pub(super) fn write_manifest(&mut self, active: Option<ManifestEntry>) -> Result<(), Error> {
+        assert!(active.is_none_or(|entry| entry.end <= self.synced_end), "the manifest lists only synced records");
+
         self.active_entry = active;
         let first = self.shared.segments.load().first().map_or(Offset::ZERO, |first| first.base);
         self.manifest.retain(|sealed| sealed.base >= first);

@@ -116,7 +116,7 @@ impl PartitionLog {
         let paths = segments.drain(..count).map(|segment| segment.path.clone()).collect();
         if count > 0 {
             let first = segments[0].base;
-            self.shared.segments.store(Arc::new(segments));
+            self.shared.set_segments(segments);
             self.forget_aborts_below(first);
             // Update the manifest before the files are removed, because an entry without a file counts as a lost
             // segment.

@@ -54,24 +54,24 @@ impl PartitionLog {
         self.finish_replacing()?;
         let (kept, end) = self.kept_below(end)?;
 
-        // The truncation removes a later producer state file, which may be the only source for deleted batches.
-        let producers = (self.producer_files.saved > Some(end)).then(|| self.export_producers());
-        match &kept.last {
-            Some(last) if end > self.log_start() => {
-                let last = KeptSegment { base: last.shared().base, bytes: last.bytes() };
-                self.truncate(Truncation { end, last: Some(last) }, kept)?;
-            }
-            _ => self.begin_at(end)?,
-        }
-        producers.map_or(Ok(()), |producers| self.import_producers(&producers).map(drop))
+        let kept = if end > self.log_start() { kept } else { KeptPart::default() };
+        let last = kept.last.as_ref().map(|last| KeptSegment { base: last.shared().base, bytes: last.bytes() });
+
+        // The producer state file is the only source for deleted batches. The truncation removes that file if it lies
+        // beyond the new end, or if no record remains.
+        let removes_state_file = last.is_none() || self.producer_files.saved > Some(end);
+        self.set_producers_aside((removes_state_file || self.producer_files.is_set_aside).then_some(end))?;
+        self.truncate(Truncation { end, last }, kept)
     }
 
-    /// Removes all records and restarts the log at offset `start`, which may lie before, within or after the old log.
+    /// Removes all records and all producer state, and restarts the log at offset `start`, which may lie before, within
+    /// or after the old log.
     ///
     /// # Errors
     /// Same as [`PartitionLog::truncate_to`].
     pub fn begin_at(&mut self, start: Offset) -> Result<(), Error> {
         self.check_poison()?;
+        self.set_producers_aside(None)?;
         self.truncate(Truncation { end: start, last: None }, KeptPart::default())
     }
 
@@ -227,7 +227,7 @@ impl PartitionLog {
                     self.log_end,
                     self.config.index_interval_bytes,
                 )?;
-                self.shared.segments.store(Arc::new(vec![Arc::clone(next.shared())]));
+                self.shared.set_segments(vec![Arc::clone(next.shared())]);
                 self.active = Some(next);
             }
         }
@@ -239,6 +239,9 @@ impl PartitionLog {
         truncate_files::forget(io.as_ref(), &self.directory)?;
         self.set_ends(self.log_end, self.synced_end);
         self.truncation = None;
+
+        // Until now, recovery would have repeated the truncation and removed the saved state again.
+        self.retire_producers_set_aside();
         Ok(())
     }
 

@@ -63,9 +63,15 @@ impl SegmentList {
         self.truncations.load(Ordering::Acquire)
     }
 
+    /// Publishes a new segment list to readers.
+    pub(crate) fn set_segments(&self, segments: Vec<Arc<Segment>>) {
+        assert!(segments.is_sorted_by(|a, b| a.base < b.base), "segments are ordered by their base offsets");
+        self.segments.store(Arc::new(segments));
+    }
+
     /// Publishes the truncated log's segment list to readers. Call this before the truncation changes any segment file.
     pub(crate) fn replace_truncated(&self, segments: Vec<Arc<Segment>>) {
-        self.segments.store(Arc::new(segments));
+        self.set_segments(segments);
         self.truncations.fetch_add(1, Ordering::AcqRel);
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,10 @@ use tidegate_cluster::{
     Error, FetchError, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, NewRecord, NewTopic, OffsetReset,
     ProduceError, StartPosition, StepError,
 };
-use tidegate_types::{Encoding, ErrorCode, NodeId, PartitionIndex, SideEffects, StoredBatches, TopicName};
+use tidegate_types::{
+    BatchBuilder, Encoding, ErrorCode, Limits, NodeId, PartitionIndex, ProducerSequence, RecordSetBuilder, SideEffects,
+    StoredBatches, Timestamp, TopicName,
+};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -182,6 +186,26 @@ pub async fn create_topic(name: &'static str, partitions: u32, config: &[(&str, 
 
 pub fn new_record<'r>(key: Option<&'r [u8]>, value: Option<&'r [u8]>) -> NewRecord<'r> {
     NewRecord { partition: None, key, encoding: Encoding::Bytes, value, headers: &[], timestamp: None }
+}
+
+/// Gets an id for a Kafka producer, and returns the producer's first sequence.
+pub async fn init_producer() -> ProducerSequence {
+    let identity = retry("init producer", |gateway| async move { Ok(gateway.init_producer().await?) }).await.unwrap();
+    ProducerSequence { id: identity.producer_id, epoch: identity.epoch as i16, sequence: 0 }
+}
+
+/// Encodes a batch as a Kafka producer would, with one record for each value.
+pub fn kafka_batch(producer: ProducerSequence, values: Range<u64>) -> Bytes {
+    let limits = Limits::default();
+    let now = Timestamp::from_millis(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
+    let mut records = RecordSetBuilder::with_capacity(&limits, 0, 0);
+    for value in values {
+        records.push(now, Encoding::Unknown, None, Some(&value.to_be_bytes()), [].into_iter()).unwrap();
+    }
+
+    let mut batch = BatchBuilder::with_capacity(0);
+    batch.push(&records.finish());
+    batch.finish_for(producer).into_bytes()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,9 @@ use tidegate_model::metadata::image::{MetadataImage, Topic};
 use tidegate_model::security::Operation;
 use tidegate_model::verification::VerificationGuard;
 use tidegate_types::producer_id::{NUMBERS_MAX, number_of};
-use tidegate_types::{BatchError, BatchHeader, Codec, Offset, PartitionIndex, RecordBatch, StoredBatch};
+use tidegate_types::{
+    BatchError, BatchHeader, Codec, Offset, PartitionIndex, ProducerSequence, RecordBatch, StoredBatch, TopicId,
+};
 use tokio::time::Instant;
 
 use super::error::ProduceError;
@@ -45,6 +47,20 @@ pub struct SentBatch {
     pub bytes: Bytes,
     /// For a transactional batch, proof that the coordinator has this partition in the open transaction.
     pub guard: Option<VerificationGuard>,
+}
+
+/// The partition and the sequence of an idempotent producer's batch.
+struct Origin {
+    topic: TopicId,
+    partition: PartitionIndex,
+    producer: ProducerSequence,
+}
+
+impl Origin {
+    fn of(sent: &SentBatch) -> Option<Self> {
+        let producer = BatchHeader::parse(&sent.bytes).ok()?.producer()?;
+        Some(Self { topic: sent.topic.0.id, partition: sent.partition, producer })
+    }
 }
 
 /// A batch in the queue of its partition. It is written whether or not the result is awaited.
@@ -98,20 +114,27 @@ impl Gateway {
     ) -> Vec<Result<QueuedBatch, ProduceError>> {
         let timeout_max = Duration::from_millis(self.broker.config().limits.produce_timeout_ms);
         let deadline = Instant::now() + timeout.max(TIMEOUT_MIN).min(timeout_max);
-        let count = sent.len();
+        let origins = Vec::from_iter(sent.iter().map(Origin::of));
         let checked = match self.check_sent(sent, deadline).await {
             Ok(checked) => checked,
-            Err(error) => return (0..count).map(|_| Err(error.clone().into())).collect(),
+            Err(error) => origins.iter().map(|_| Err(error.clone().into())).collect(),
         };
 
-        let mut results = Vec::with_capacity(count);
-        for checked in checked {
-            results.push(match checked {
+        let mut results = Vec::with_capacity(origins.len());
+        for (checked, origin) in checked.into_iter().zip(origins) {
+            let result = match checked {
                 Ok((sent, batch)) => {
                     self.queue_batch(sent, batch, memory, acks, deadline).await.map_err(ProduceError::from)
                 }
                 Err(error) => Err(error),
-            });
+            };
+            if result.as_ref().is_err_and(|error| error.code().is_retryable())
+                && let Some(Origin { topic, partition, producer }) = origin
+                && let Some(replica) = self.broker.partitions().replica(topic, partition)
+            {
+                replica.first_sequences().note_rejected(producer, Instant::now());
+            }
+            results.push(result);
         }
         results
     }

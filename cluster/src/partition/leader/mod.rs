@@ -50,7 +50,7 @@ pub(super) struct LeaderContext<'a> {
 pub(super) struct Leader {
     queue: VecDeque<Append>,
     reorder_buffer: ReorderBuffer,
-    first_sequences: FirstSequences,
+    pub(super) first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
     /// Whether this node must still give up the leadership, because a repair after a disk error has shortened its log.
@@ -215,7 +215,7 @@ impl Leader {
         }
         let mut decision = decide(&append, state, context.bound_epochs);
         if let Some((producer, _)) = append.sequences.first().filter(|_| append.is_in_order) {
-            decision = decision.in_order(*producer, &mut self.first_sequences, context.instant);
+            decision = decision.in_order(*producer, &self.first_sequences, context.instant);
         }
         let shortage =
             self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());

@@ -109,6 +109,7 @@ pub(crate) fn open(
     }
     log.save_first_records();
     log.restore_producers(was_compacted, now)?;
+    log.retire_producers_set_aside();
     Ok((log, report))
 }
 

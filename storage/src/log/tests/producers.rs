@@ -85,6 +85,44 @@ fn a_trim_keeps_the_producers() {
     }
 }
 
+/// A truncation keeps the idempotency keys of deleted records, even if it empties the log or a crash interrupts it. It
+/// never keeps the key of a record that it removes.
+#[test]
+fn a_truncation_keeps_the_producers_of_deleted_records() {
+    const DELETED: u64 = 20;
+    const KEYS: u64 = 30;
+    let offset = |n| Offset::new(n).unwrap();
+
+    // The producer state is saved at `written`, which is the log end offset at the time of the trim.
+    for (written, end) in [(DELETED, DELETED), (DELETED, 25), (KEYS, DELETED), (KEYS, 25)] {
+        let whole = Faulty::new();
+        let mut log = of_keys(&whole, written);
+        log.sync().unwrap();
+        log.trim_to(offset(DELETED)).unwrap().remove().unwrap();
+        (written..KEYS).for_each(|n| log.append(&[sent(key(n), n, "k")]).unwrap());
+        log.sync().unwrap();
+
+        for step in 0.. {
+            let disk = whole.after_crash(Crash::KeepAll);
+            let mut log = of_keys(&disk, 0);
+            let cut_at = disk.steps() + step;
+            disk.set_plan(FaultPlan { cut_at: Some(cut_at), ..FaultPlan::default() });
+            let _ = log.truncate_to(offset(end));
+
+            for crash in [Crash::LoseAll, Crash::KeepAll, Crash::Random(step)] {
+                let recovered = of_keys(&disk.after_crash(crash), 0);
+                let known = (0..KEYS).filter(|n| check(&recovered, key(*n)) != DuplicateCheck::New);
+                let expected = 0..recovered.log_end().get();
+                assert!(known.eq(expected), "saved at {written}, truncated to {end}, {crash:?} at step {step}");
+            }
+            if disk.steps() <= cut_at {
+                assert_eq!(log.producers().counts(), (0, usize::try_from(end).unwrap()));
+                break;
+            }
+        }
+    }
+}
+
 /// A request is recognised after its records were compacted.
 #[test]
 fn compaction_keeps_the_producers() {

@@ -4,21 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_cluster::gateway::SentBatch;
 use tidegate_cluster::membership::controller::MemberChange;
 use tidegate_cluster::{
-    Gateway, GroupStart, GroupSubscription, LogPosition, Principal, QueueChange, ReceiveRequest, RequestIdentity,
+    Acks, Gateway, GroupStart, GroupSubscription, LogPosition, Principal, QueueChange, ReceiveRequest, RequestIdentity,
     TopicChange, TopicCursor, TransactionOptions,
 };
 use tidegate_model::security::{AuditKind, AuditedRequest, Resource};
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Io as _, Operation};
-use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicName};
+use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerSequence, TopicName};
 use tokio::time::sleep;
 
 use super::steps::*;
 use crate::checks::until_healthy;
-use crate::client::{request, request_to, retry};
+use crate::client::{self, init_producer, kafka_batch, request, request_to, retry};
 use crate::disk::Disk;
-use crate::network::Effect;
+use crate::network::{Effect, Rule};
+use crate::os;
 use crate::workloads::Workload;
 use crate::world::world;
 
@@ -37,6 +39,9 @@ pub const ALL: &[Workload] = scenarios![
     the_scan_ignores_a_torn_unacknowledged_record,
     a_reader_does_not_spin_on_a_closed_partition,
     an_election_waits_for_a_log_that_cannot_be_opened_yet,
+    a_follower_that_is_emptied_keeps_its_producers,
+    a_second_batch_does_not_overtake_a_rejected_first_batch,
+    the_scan_ignores_a_torn_record_that_was_never_synced,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -257,11 +262,29 @@ async fn a_lagging_node_does_not_deny_the_first_transaction() {
 async fn the_scan_ignores_a_torn_unacknowledged_record() {
     create_topic_on(&[A]).await;
     retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+    tear_next_record().await;
+}
 
+/// With `durability=replicated`, the torn record is below the high watermark.
+async fn the_scan_ignores_a_torn_record_that_was_never_synced() {
+    create_topic_on(&[A]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+
+    let config = [("durability", "replicated"), ("flush.ms", "100")];
+    let config = BTreeMap::from(config.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))));
+    let change = TopicChange { partitions: None, config };
+    request_to(A, "alter topic", |gateway| async { Ok(gateway.alter_topic(TOPIC, change).await?) }).await.unwrap();
+    tear_next_record().await;
+}
+
+/// Writes a second record on A while all syncs fail, damages that record, and lets the background scan run.
+async fn tear_next_record() {
     let files = world().machine(A).disk().files;
     let failure = Failure { on: Some(Operation::Sync), skip: 0, times: u64::MAX, kind: std::io::ErrorKind::Other };
     files.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
-    request_to(A, "produce", |gateway| produce(gateway, 1)).await.unwrap_err();
+    let _ = request_to(A, "produce", |gateway| produce(gateway, 1)).await;
+    let is_read_only = |fault: &tidegate_cluster::Fault| fault.kind == tidegate_cluster::FaultKind::PartitionReadOnly;
+    until("the sync has failed", || gateway_of(A).describe_cluster().health.faults.iter().any(is_read_only)).await;
     let within_second_batch = 190;
     files.flip_bit(format!("/data/{TOPIC}-0/{:020}.log", 0).as_ref(), within_second_batch, 0).unwrap();
 
@@ -305,4 +328,64 @@ async fn an_election_waits_for_a_log_that_cannot_be_opened_yet() {
 
     files.remove_dir_all(unreadable.as_ref()).unwrap();
     assert_eq!(retry("produce", |gateway| produce(gateway, 2)).await.unwrap(), 2);
+}
+
+/// All acknowledged records are deleted, and only C has copied the next one. C stays in sync when it truncates that
+/// record, so it does not copy the new leader's producer state.
+async fn a_follower_that_is_emptied_keeps_its_producers() {
+    create_topic_on(&[A, B, C]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+    trim(1).await;
+    sleep(Duration::from_secs(1)).await;
+
+    let rule =
+        Rule { from: [B].into(), to: [A].into(), effect: Effect::Drop, until: os::now() + Duration::from_secs(5) };
+    world().network.lock().push(rule);
+    tokio::task::spawn_local(request_to(A, "produce", |gateway| append(gateway, RequestIdentity::None, 1)));
+    sleep(Duration::from_millis(200)).await;
+    kill_until_fenced(A).await;
+    retry("produce", |gateway| append(gateway, RequestIdentity::None, 1)).await.unwrap();
+
+    retry("drain", async |gateway| Ok(gateway.drain_node(B, true).await?)).await.unwrap();
+    until("C leads", || world().metadata().topic(TOPIC).unwrap().partitions[0].leader == Some(C)).await;
+    assert_eq!(retry("produce", |gateway| produce(gateway, 0)).await.unwrap(), 0, "a retry was written again");
+
+    retry("undrain", async |gateway| Ok(gateway.drain_node(B, false).await?)).await.unwrap();
+    restart(A);
+}
+
+/// A new Kafka producer sends two batches, twice. Each time, the first batch times out at the full append queue, and
+/// the second reaches the log, which must not take it for the producer's first.
+async fn a_second_batch_does_not_overtake_a_rejected_first_batch() {
+    create_topic_on(&[A]).await;
+    let send = |producer: ProducerSequence| async move {
+        let bytes = kafka_batch(producer, 0..1);
+        let append = async move |gateway: &'static Gateway| {
+            let topic = gateway.writable_topic(TOPIC)?;
+            let sent = vec![SentBatch { topic, partition: PartitionIndex::new(0), bytes, guard: None }];
+            let mut queued = gateway.produce_in_order(sent, &Arc::default(), Acks::All, Duration::ZERO).await;
+            Ok::<_, client::Failure>(queued.remove(0)?.wait().await?.base_offset.get())
+        };
+        world().machine(A).process().unwrap().runtime().spawn(append(gateway_of(A))).await.unwrap()
+    };
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+    let first = init_producer().await;
+    let second = ProducerSequence { sequence: 1, ..first };
+
+    for _ in 0..2 {
+        let mut others = Vec::new();
+        for _ in 0..world().plan.broker_config(A).limits.partition_in_flight_requests {
+            others.push(init_producer().await);
+        }
+        let disk = world().machine(A).disk();
+        disk.behaviour.lock().stalled_until = os::now() + Duration::from_secs(6);
+        others.into_iter().for_each(|other| _ = tokio::task::spawn_local(send(other)));
+        sleep(Duration::from_millis(100)).await;
+
+        assert!(send(first).await.unwrap_err().is_transient());
+        assert!(send(second).await.expect_err("the second batch was written first").is_transient());
+    }
+
+    let offset = send(first).await.unwrap();
+    assert_eq!(send(second).await.unwrap(), offset + 1);
 }

@@ -12,14 +12,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tidegate_cluster::gateway::{LeaderError, PartitionRead, ReadContent, ReadPosition, ReadSet, SentBatch, TopicRef};
 use tidegate_cluster::{Acks, AppendReceipt, DuplicateStatus, Error, FileRange, Gateway, Isolation};
-use tidegate_types::{
-    BatchBuilder, Encoding, ErrorCode, LeaderEpoch, Limits, NodeId, Offset, PartitionIndex, ProducerSequence,
-    RecordSetBuilder, StoredBatches, Timestamp,
-};
+use tidegate_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerSequence, StoredBatches};
 use tokio::time::sleep;
 use tracing::debug;
 
-use crate::client::{self, Failure, Record, decode, fetch_limits, request_to, retry};
+use crate::client::{self, Failure, Record, decode, fetch_limits, init_producer, kafka_batch, request_to, retry};
 use crate::faults::FaultKind;
 use crate::random::{self, one_in, pick};
 use crate::world::world;
@@ -104,24 +101,11 @@ async fn produce(partition: PartitionIndex, pause_max_ms: u64) -> u64 {
     producer.end
 }
 
-async fn init_producer() -> ProducerSequence {
-    let identity = retry("init producer", |gateway| async move { Ok(gateway.init_producer().await?) }).await.unwrap();
-    ProducerSequence { id: identity.producer_id, epoch: identity.epoch as i16, sequence: 0 }
-}
-
 impl Producer {
     fn add_batch(&mut self) {
         let count = random::number(1..4);
-        let limits = Limits::default();
-        let now = Timestamp::from_millis(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
-        let mut records = RecordSetBuilder::with_capacity(&limits, 0, 0);
-        for offset in self.end..self.end + count {
-            records.push(now, Encoding::Unknown, None, Some(&offset.to_be_bytes()), [].into_iter()).unwrap();
-        }
-
-        let mut batch = BatchBuilder::with_capacity(0);
-        batch.push(&records.finish());
-        self.unacknowledged.push_back(Batch { offset: self.end, bytes: batch.finish_for(self.next).into_bytes() });
+        let bytes = kafka_batch(self.next, self.end..self.end + count);
+        self.unacknowledged.push_back(Batch { offset: self.end, bytes });
         self.end += count;
         self.next.sequence += count as i32;
     }
