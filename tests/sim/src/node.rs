@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_cluster::broker::peer_service::PeerService;
-use tidegate_cluster::{Broker, BrokerParts, Gateway, Principal, SteadyClock};
+use tidegate_cluster::{Broker, BrokerConfig, BrokerParts, Gateway, Principal, SteadyClock};
 use tidegate_controller::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftTimeouts};
 use tidegate_controller::tasks::{Controller, MemberConfig, MemberStatus, WatchedTransport};
 use tidegate_model::metadata::image::ClusterSecret;
@@ -40,6 +40,8 @@ pub struct MachineState {
     pub clock: MachineClock,
     /// The supervisor starts no process before this time.
     pub down_until: Duration,
+    /// Changes the plan's configuration for the next processes on this machine.
+    pub configure: fn(&mut BrokerConfig),
     has_power: bool,
     process: Option<&'static Process>,
 }
@@ -47,6 +49,8 @@ pub struct MachineState {
 /// One run of the node program. It is never dropped, because destructors would wait for its killed threads.
 pub struct Process {
     pub pid: Pid,
+    pub quorum: OnceLock<Arc<RaftQuorum>>,
+    pub controller: OnceLock<Arc<Controller>>,
     pub service: OnceLock<Arc<PeerService>>,
     /// A gateway with all permissions. It is set when the node starts to serve clients.
     pub gateway: OnceLock<Gateway>,
@@ -62,10 +66,9 @@ impl Machine {
     pub fn new(id: NodeId, down_until: Duration) -> Self {
         let clock =
             MachineClock { drift_ppm: random::pick(&[0, 50, 500]), wall_offset_ms: random::number(..50) as i64 };
-        Self {
-            id,
-            state: Mutex::new(MachineState { disk: Disk::empty(), clock, down_until, has_power: true, process: None }),
-        }
+        let state =
+            MachineState { disk: Disk::empty(), clock, down_until, configure: |_| {}, has_power: true, process: None };
+        Self { id, state: Mutex::new(state) }
     }
 
     pub fn process(&self) -> Option<&'static Process> {
@@ -116,6 +119,8 @@ impl Machine {
         let mut state = self.state.lock();
         let process: &Process = Box::leak(Box::new(Process {
             pid: Pid::new(format!("node-{}", self.id).leak(), state.clock),
+            quorum: OnceLock::new(),
+            controller: OnceLock::new(),
             service: OnceLock::new(),
             gateway: OnceLock::new(),
             requests: TaskTracker::new(),
@@ -166,6 +171,7 @@ impl Process {
             compaction: plan.snapshots.clone(),
         };
         let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), transport.clone()).await?);
+        self.quorum.get_or_init(|| quorum.clone());
 
         let belongs_to = store.identity().cluster_id;
         let member = MemberConfig {
@@ -187,11 +193,13 @@ impl Process {
 
         let start = async {
             if let Some(controller) = &controller {
+                self.controller.get_or_init(|| controller.clone());
                 self.service.get_or_init(|| PeerService::new(controller.clone()));
                 controller.status().wait_for(|status| *status == MemberStatus::Member).await.unwrap();
             }
             let controller = controller.clone().map(|controller| controller as _);
-            let config = plan.broker_config(id);
+            let mut config = plan.broker_config(id);
+            (world().machine(id).state.lock().configure)(&mut config);
             let parts = BrokerParts { config, store, quorum: quorum.clone(), controller, peers: transport, clock };
             Broker::start(parts).await
         };

@@ -18,12 +18,14 @@ use crate::os;
 /// Notified when a node logs at level info or above. Faults that start then tend to interrupt an election or a repair.
 pub static NODE_LOGGED: Notify = Notify::const_new();
 
-static TRACE: Mutex<Trace> = Mutex::new(Trace { hash: 0, reached: BTreeSet::new() });
+static TRACE: Mutex<Trace> = Mutex::new(Trace { hash: 0, reached: BTreeSet::new(), messages: Vec::new() });
 
 struct Trace {
     hash: u64,
     /// The file and line of each log statement that has run.
     reached: BTreeSet<(&'static str, u32)>,
+    /// The messages at level info and above.
+    messages: Vec<String>,
 }
 
 struct Collector {
@@ -49,9 +51,10 @@ impl Subscriber for Collector {
 
         let mut trace = TRACE.lock();
         let mut hasher = DefaultHasher::new();
-        (trace.hash, text).hash(&mut hasher);
+        (trace.hash, &text).hash(&mut hasher);
         trace.hash = hasher.finish();
         trace.reached.extend(metadata.file().zip(metadata.line()));
+        trace.messages.extend((*metadata.level() <= Level::INFO).then_some(text));
         drop(trace);
 
         if *metadata.level() <= Level::INFO && metadata.target().starts_with("tidegate") {
@@ -86,6 +89,11 @@ pub fn start(seed: u64, printed: LevelFilter) {
         }
         finish(seed, 1);
     }));
+}
+
+/// How many messages at level info and above have contained these words so far.
+pub fn times_logged(words: &str) -> usize {
+    TRACE.lock().messages.iter().filter(|message| message.contains(words)).count()
 }
 
 /// Prints the lines that the runner reads, and ends the process.

@@ -7,7 +7,7 @@ use tidegate_tests::disk::{ChangedSyncs, Disk};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::Nodes;
 
-use super::{call, command, fault, must, others, place, values, write};
+use super::{command, fault, must, others, place, values, write};
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over() {
@@ -39,21 +39,6 @@ fn a_node_whose_metadata_store_fails_ends() {
     drop(errors);
     nodes.start_all().unwrap();
     nodes.same_metadata().unwrap();
-}
-
-#[test]
-fn placement_knows_what_each_node_can_open() {
-    let mut nodes = Nodes::new(3).unwrap();
-    nodes.set(3, "limit.partitions", "4").start_all().unwrap();
-    let has_reports = |stats: &Value| {
-        stats["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["disk_free_bytes"].is_u64()))
-    };
-    nodes.shows(1, "/v1/stats/cluster", has_reports).unwrap();
-
-    let refused = call(&nodes, 1, "PUT", "/v1/topics/large", &json!({"partitions": 5}));
-    assert!(refused.code() == "too-many-open-files" && refused.text().contains("node 3 has 0"), "{}", refused.text());
-    must(&nodes, 1, "PUT", "/v1/topics/large", &json!({"partitions": 12, "replication_factor": 2}));
-    assert_eq!(must(&nodes, 1, "GET", "/v1/nodes/3", &Value::Null)["replicas"], 4);
 }
 
 #[test]

@@ -50,6 +50,8 @@ fn wrong_nodes_do_not_join() {
     assert!(code == 1 && said.contains("node 9 belongs to cluster"), "{said}");
     nodes.kill(9).unwrap();
     is_refused(&mut nodes, 9, ("cluster.id", other), "but the data directory belongs to cluster");
+    let (code, said) = command(&nodes, 2, &format!("cluster replace 1 --address {}", nodes.at.peer(3)));
+    assert!(code == 1 && said.contains("node 3 runs at"), "{said}");
     let nobody = call(&nodes, 3, "POST", "/v1/nodes", &json!({"peer_address": nodes.at.peer(10).to_string()}));
     assert!(nobody.status == 409 && nobody.text().contains("no node answers"), "{}", nobody.text());
     nodes.healthy().unwrap();
@@ -64,13 +66,17 @@ fn wrong_nodes_do_not_join() {
     is_refused(&mut nodes, 1, ("listeners", &alone), "has no peer listener");
 }
 
-/// Without a secret, only the initial voters join by themselves.
+/// Without a secret, only the initial voters join by themselves. Another node tells its clients why it waits.
 #[test]
 fn without_a_secret_an_operator_adds_nodes() {
     let mut nodes = Nodes::new(2).unwrap();
     nodes.set_all("cluster.secret", "").start_all().unwrap();
     nodes.set(3, "cluster.secret", "").start(3).unwrap();
-    nodes.logs(3, "the node does not join automatically").unwrap();
+    for target in ["/readyz", "/v1/cluster"] {
+        let says_why = |response: &http::Answer| response.text().contains("the node does not join automatically");
+        let response = nodes.until(target, || nodes.at.call(3, "GET", target, &Value::Null).ok().filter(says_why));
+        assert_eq!(response.map(|it| (it.status, it.code())).unwrap(), (503, "starting".to_owned()));
+    }
     assert_eq!(command(&nodes, 2, &format!("cluster add {}", nodes.at.peer(3))).0, 0);
     nodes.healthy().unwrap();
 }

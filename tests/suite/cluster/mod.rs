@@ -1,17 +1,15 @@
 //! Failover tests on clusters of real processes, and the helpers that all cluster tests share.
 
 mod any_node;
-mod damage;
 mod dev;
-mod gaps;
 mod health;
 mod histories;
 mod joins;
-mod lost_files;
 mod members;
 mod node_lease;
 mod partitions;
 mod power_cuts;
+mod quorum_repair;
 mod rebalance;
 mod replicas;
 mod restores;

@@ -1,7 +1,6 @@
 //! A node serves requests only while the voters renew its lease.
 
 use serde_json::{Value, json};
-use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::Request;
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::{Network, Nodes};
@@ -59,36 +58,4 @@ fn a_node_that_is_cut_off_answers_nothing_from_the_past() {
     nodes.network(|network| *network = Network::default()).unwrap();
     nodes.healthy().unwrap();
     assert_eq!(values(&nodes, isolated, "t"), ["kept"]);
-}
-
-/// The node loses only its link to the controller. The third node still answers it, with later metadata.
-#[test]
-fn a_revoked_key_works_on_no_node() {
-    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
-    nodes.set_all("auth.required", "true");
-    (1..=3).for_each(|node| nodes.start(node).unwrap());
-    let admin = nodes.until("there is a key", || {
-        let mut admins = (1..=3).filter_map(|node| Caller::admin(nodes.at.client(node), &nodes.data(node)).ok());
-        admins.find(|admin| {
-            admin.must("GET", "/v1/cluster", &Value::Null).is_ok_and(|cluster| cluster["voters"] == json!([1, 2, 3]))
-        })
-    });
-    let admin = admin.unwrap();
-    let key =
-        nodes.until("a second key", || admin.must("POST", "/v1/security/users/admin/keys", &json!({})).ok()).unwrap();
-    let controller = nodes
-        .until("a controller", || admin.must("GET", "/v1/cluster", &Value::Null).ok()?["controller"].as_u64())
-        .unwrap();
-    let controller = u8::try_from(controller).unwrap();
-    let [fenced, other] = others(controller);
-    let thief = Caller { address: nodes.at.client(fenced), token: key["token"].as_str().unwrap().to_owned() };
-    nodes.until("the key works", || thief.must("GET", "/v1/topics", &Value::Null).ok()).unwrap();
-
-    nodes.network(|network| network.cut(controller, fenced)).unwrap();
-    let admin = Caller { address: nodes.at.client(other), ..admin };
-    let revoke = || admin.call("DELETE", &format!("/v1/security/tokens/{}", key["id"].as_str()?), &Value::Null).ok();
-    nodes.until("the key is revoked", || revoke().filter(|response| response.status < 500)).unwrap();
-    let refused =
-        || thief.call("GET", "/v1/topics", &Value::Null).ok().filter(|response| [401, 503].contains(&response.status));
-    nodes.until("the key is refused", refused).unwrap();
 }

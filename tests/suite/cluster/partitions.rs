@@ -1,16 +1,15 @@
-//! Elections and reassignments of partitions, on real nodes.
+//! The requests and commands that elect leaders, move partitions and add partitions.
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tidegate_tests::campaigns::failover::load::{Load, TOPIC};
-use tidegate_tests::guarded::Caller;
+use tidegate_tests::http::Request;
 use tidegate_tests::nodes::Nodes;
 
 use super::{call, command, must, values, write};
 
 /// Waits until partition 0 of `t` has this leader and these in-sync replicas.
 #[track_caller]
-fn has(nodes: &Nodes, node: u8, leader: Option<u8>, in_sync: &[u8]) {
+fn has(nodes: &Nodes, node: u8, leader: u8, in_sync: &[u8]) {
     let is_meant = |topic: &Value| {
         topic["partitions"][0]["leader"] == json!(leader)
             && topic["partitions"][0]["in_sync_replicas"] == json!(in_sync)
@@ -38,7 +37,7 @@ fn topic_on(nodes: &Nodes, replicas: &[u8]) {
     must(nodes, 1, "PUT", "/v1/topics/t", &json!({"replication_factor": replicas.len()}));
     nodes.shows(1, &reassign(nodes, "t", &[replicas], None), |moved| moved["state"] == "completed").unwrap();
     must(nodes, 1, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
-    has(nodes, 1, Some(replicas[0]), replicas);
+    has(nodes, 1, replicas[0], replicas);
 }
 
 /// Waits until the directory of a partition is gone from a node.
@@ -51,7 +50,7 @@ fn is_removed(nodes: &Nodes, node: u8, partition: &str) {
 /// Any node plans, and a plan changes nothing. A drained node gets replicas only if the request names it.
 #[test]
 fn moves_are_planned_by_any_node() {
-    let mut nodes = Nodes::running(3).unwrap();
+    let nodes = Nodes::running(3).unwrap();
     topic_on(&nodes, &[1, 2]);
     write(&nodes, 1, "t", &json!(1));
     let plan =
@@ -67,21 +66,11 @@ fn moves_are_planned_by_any_node() {
     let (code, table) = command(&nodes, 3, "partition move plan t --nodes 1,2,3 --min-replicas 3");
     assert_eq!(code, 0, "{table}");
     assert_eq!(Vec::from_iter(table.split_whitespace()).join(" "), "TOPIC PARTITION FROM TO t 0 1,2 1,2,3");
-
-    // A move to a dead node does not end. The partition has three replicas meanwhile, but a plan counts two.
-    reassign(&nodes, "t", &[&[1, 3]], None);
-    has(&nodes, 3, Some(1), &[1, 3]);
-    nodes.kill(2).unwrap();
-    nodes.shows(3, "/v1/nodes/2", |node| node["state"] == "fenced").unwrap();
-    let path = reassign(&nodes, "t", &[&[1, 2]], None);
-    nodes.shows(3, &path, |moved| moved["state"] == "running").unwrap();
-    assert_eq!(plan(&nodes, json!({"topics": ["t"]})), expected);
 }
 
-/// A node that stops, is drained or is killed gives its partition to the first replica in sync, and gets it back on
-/// request or by itself.
+/// A node that gets `SIGTERM` or is drained gives its partition to the first in-sync replica. An election returns it.
 #[test]
-fn leaders_move_and_return() {
+fn a_stopped_or_drained_node_hands_over() {
     let mut nodes = Nodes::running(3).unwrap();
     must(&nodes, 1, "PATCH", "/v1/cluster/config", &json!({"config": {"auto.leader.rebalance.enable": "false"}}));
     topic_on(&nodes, &[3, 2, 1]);
@@ -91,99 +80,16 @@ fn leaders_move_and_return() {
     for warning in ["no controller responded in time;", "before all partitions are handed over"] {
         assert!(!nodes.log(3).contains(warning), "{}", nodes.log(3));
     }
-    has(&nodes, 1, Some(2), &[2, 1]);
+    has(&nodes, 1, 2, &[2, 1]);
     let elect = json!({"kind": "preferred", "partitions": [{"topic": "t", "partition": 0}]});
     let elect =
         |nodes: &Nodes| must(nodes, 1, "POST", "/v1/leader-elections", &elect)["partitions"][0]["result"].clone();
     assert_eq!(elect(&nodes), "not-available");
     nodes.start_all().unwrap();
     assert_eq!([elect(&nodes), elect(&nodes)], ["elected", "not-needed"]);
-    write(&nodes, 1, "t", &json!(2));
 
     assert_eq!(command(&nodes, 1, "node drain 3 --wait"), (0, "node 3 is drained and leads 0 partitions".to_owned()));
-    has(&nodes, 1, Some(2), &[3, 2, 1]);
-    nodes.kill(2).unwrap();
-    has(&nodes, 1, Some(1), &[3, 1]);
-    write(&nodes, 1, "t", &json!(3));
-    must(
-        &nodes,
-        1,
-        "PATCH",
-        "/v1/cluster/config",
-        &json!({"config": {"auto.leader.rebalance.enable": "true", "leader.imbalance.check.interval.seconds": "1"}}),
-    );
-    assert_eq!(command(&nodes, 1, "node undrain 3").0, 0);
-    has(&nodes, 1, Some(3), &[3, 1]);
-    assert_eq!(values(&nodes, 1, "t"), [1, 2, 3]);
-}
-
-/// A follower that cannot copy leaves the in-sync replicas although its node is online. With too few of them, writes
-/// are refused. A replica that is not in sync leads only after an unclean election, which loses what it lacks.
-#[test]
-fn only_an_unclean_election_loses_records() {
-    let mut nodes = Nodes::running(3).unwrap();
-    nodes.set(4, "process.roles", "broker");
-    let nowhere = format!("4@{}", nodes.at.peer(9));
-    nodes.set(5, "process.roles", "broker").start_all().unwrap();
-    topic_on(&nodes, &[4, 5]);
-    write(&nodes, 1, "t", &json!("kept"));
-    must(&nodes, 1, "PATCH", "/v1/cluster/config", &json!({"config": {"replica.lag.time.max.ms": "500"}}));
-    nodes.kill(5).unwrap();
-    has(&nodes, 4, Some(4), &[4]);
-    let record = json!({"records": [{"value": "refused"}]});
-    // This returns when the partitions of node 4 know its metadata.
-    must(&nodes, 4, "PATCH", "/v1/topics/t", &json!({"config": {"retention.ms": "-1"}}));
-    assert_eq!(nodes.at.call(4, "POST", "/v1/topics/t/records", &record).unwrap().code(), "not-enough-replicas");
-    nodes.set(5, "peer.routes", &nowhere).start(5).unwrap();
-    nodes.shows(1, "/v1/nodes/5", |node| node["state"] == "online").unwrap();
-    must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}}));
-    write(&nodes, 1, "t", &json!("lost"));
-    let reader = Caller::anonymous(nodes.at.client(1));
-    let away = nodes.until("the stream is read", || reader.stream("").ok()).unwrap().end();
-    nodes.kill(4).unwrap();
-    has(&nodes, 5, None, &[]);
-    assert_eq!(nodes.at.call(5, "POST", "/v1/topics/t/records", &record).unwrap().status, 503);
-    assert_eq!(command(&nodes, 1, "cluster health").0, 6);
-    must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"config": {"unclean.leader.election.enable": "true"}}));
-    has(&nodes, 1, Some(5), &[5]);
-    write(&nodes, 1, "t", &json!("new"));
-    nodes.start_all().unwrap();
-    must(&nodes, 1, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
-    has(&nodes, 1, Some(4), &[4, 5]);
-    assert_eq!(values(&nodes, 1, "t"), ["kept", "new"], "the old leader has removed its record too");
-    let resumed = nodes.until("the stream is read", || reader.stream(&away).ok()).unwrap();
-    assert!(resumed.events[0].starts_with("truncation") && resumed.events[1] == "new", "{resumed:?}");
-    assert!((1..=3).any(|node| nodes.log(node).contains("unclean election")));
-    // Node 5 is online and in sync, but still cannot reach node 4.
-    write(&nodes, 1, "t", &json!("last"));
-    has(&nodes, 1, Some(4), &[4]);
-}
-
-/// Partitions move from the nodes 1, 2, 3 to 4, 5, 6 while clients write. The old nodes remove their copies, also one
-/// that is down meanwhile.
-#[test]
-fn partitions_move_to_other_nodes_under_load() {
-    let mut nodes = Nodes::running(3).unwrap();
-    let load = Load::start(&nodes, &[1, 2]).unwrap();
-    must(&nodes, 1, "PUT", "/v1/topics/deleted", &json!({}));
-    nodes
-        .until("node 3 has the topic", || nodes.data(3).join("deleted-0/partition.metadata").exists().then_some(()))
-        .unwrap();
-    (4..=6).for_each(|node| _ = nodes.set(node, "process.roles", "broker"));
-    nodes.start_all().unwrap();
-    load.progresses(&nodes).unwrap();
-    nodes.kill(3).unwrap();
-    must(&nodes, 1, "DELETE", "/v1/topics/deleted", &Value::Null);
-    let path = reassign(&nodes, TOPIC, &[&[4, 5, 6], &[5, 6, 4], &[6, 4, 5]], None);
-    nodes.shows(2, &path, |moved| moved["state"] == "completed").unwrap();
-    let topic = must(&nodes, 2, "GET", &format!("/v1/topics/{TOPIC}"), &Value::Null);
-    assert_eq!(topic["partitions"][1]["replicas"], json!([5, 6, 4]));
-    load.progresses(&nodes).unwrap();
-    nodes.start_all().unwrap();
-    (1..=3).for_each(|node| {
-        [&format!("{TOPIC}-0"), "deleted-0"].into_iter().for_each(|partition| is_removed(&nodes, node, partition))
-    });
-    load.check(&nodes, 4).unwrap();
+    has(&nodes, 1, 2, &[3, 2, 1]);
 }
 
 /// A throttled move shows what it waits for, excludes a second one, and can be cancelled.
@@ -213,4 +119,35 @@ fn a_throttled_move_is_cancelled() {
     nodes.shows(1, &reassign(&nodes, "t", &[&[2]], Some(20 << 20)), |moved| moved["state"] == "completed").unwrap();
     is_removed(&nodes, 1, "t-0");
     assert_eq!(values(&nodes, 1, "t").len(), 5);
+}
+
+/// Each request is sent again after each change, in each form of body. The records with keys spread over all
+/// partitions.
+#[test]
+fn added_partitions_repeat_no_request() {
+    let nodes = Nodes::running(3).unwrap();
+    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 2}));
+    let keyed = Vec::from_iter((0..7).map(|key| json!({"key": key.to_string(), "value": 1})));
+    let forms = [
+        Request::json("/v1/topics/t/records", json!({"records": keyed}).to_string()),
+        Request::json("/v1/topics/t/raw", "1"),
+        Request::json("/v1/topics/t/values", "[1]"),
+        Request::new("POST", "/v1/topics/t/values").header("content-type", "application/x-ndjson").body("1\n"),
+    ];
+
+    for (round, partitions) in (1..).zip([2, 3, 7]) {
+        must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"partitions": partitions}));
+        for (key, (form, request)) in
+            (0..5 * round).flat_map(|key| forms.iter().enumerate().map(move |form| (key, form)))
+        {
+            let request = request.clone().header("idempotency-key", format!("{form}-{key}"));
+            let send = || request.send(nodes.at.client(round)).ok().filter(|response| response.status == 200);
+            nodes.until("it is written", send).unwrap();
+        }
+
+        let topic = must(&nodes, round, "GET", "/v1/topics/t", &Value::Null);
+        let written: u64 =
+            topic["partitions"].as_array().unwrap().iter().map(|it| it["latest_offset"].as_u64().unwrap()).sum();
+        assert_eq!(written, 50 * u64::from(round));
+    }
 }

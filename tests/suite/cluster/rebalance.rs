@@ -1,6 +1,5 @@
-//! Adding or removing a node takes one command, and leadership returns to a node after it restarts.
+//! Adding or removing a node takes one command.
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::campaigns::failover::load::Load;
 use tidegate_tests::guarded::Caller;
@@ -57,19 +56,6 @@ fn three_nodes_become_five_and_three_again() {
     let left = nodes.shows(1, "/v1/nodes", |list| list["items"].as_array().unwrap().len() == 3).unwrap();
     assert_eq!(spread(&left, "replicas"), 0, "{left}");
     load.check(&nodes, 1).unwrap();
-}
-
-/// The interval of five minutes is longer than this test waits.
-#[test]
-fn leaders_are_even_soon_after_a_rolling_restart() {
-    let mut nodes = Nodes::running(3).unwrap();
-    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 12}));
-    for node in 1..=3 {
-        nodes.signal(node, Signal::TERM).unwrap();
-        nodes.ended(node).unwrap();
-        nodes.start_all().unwrap();
-    }
-    nodes.shows(3, "/v1/nodes", |list| spread(list, "leaders") == 0).unwrap();
 }
 
 /// The throttle holds from the start. A command names what keeps it from ending, and reports no cancelled moves.

@@ -1,41 +1,15 @@
-//! Two voters that both lack committed entries.
+//! Two voters that both lack committed entries. The simulator cannot play this, because it requires that the metadata
+//! never diverges.
 
 use serde_json::{Value, json};
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::process::copy_directory;
 
-use super::{fault, must, others, place, values, write};
+use super::{fault, must};
 
 fn until_readyz_says(nodes: &Nodes, node: u8, words: &str) {
     let says = || nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|it| it.text().contains(words));
     nodes.until(words, says).unwrap();
-}
-
-/// The voter that was away has no later store generation for the copied voter, so it cannot tell that the copy is old.
-#[test]
-fn a_copy_and_a_voter_that_was_away_wait_for_the_third() {
-    let mut nodes = Nodes::new(3).unwrap();
-    let current = nodes.start_all().unwrap();
-    let [copied, away] = others(current);
-    place(&nodes, "t", &[&[current, copied, away]], &json!({}));
-    write(&nodes, current, "t", &json!(0));
-    nodes.kill(away).unwrap();
-    write(&nodes, current, "t", &json!(1));
-    nodes.shows(copied, &format!("/v1/nodes/{away}"), |node| node["state"] == "fenced").unwrap();
-    nodes.snapshot(copied).unwrap();
-    write(&nodes, current, "t", &json!(2));
-
-    nodes.kill_all().unwrap();
-    nodes.restore(copied).unwrap();
-    nodes.start(copied).unwrap();
-    nodes.start(away).unwrap();
-    for node in [copied, away] {
-        until_readyz_says(&nodes, node, "cannot tell whether its data is current");
-        until_readyz_says(&nodes, node, "tidegate log repair --quorum");
-    }
-
-    nodes.start_all().unwrap();
-    assert_eq!(values(&nodes, copied, "t"), [0, 1, 2]);
 }
 
 /// A copy from a power cut cannot be told from the node itself, so nodes 1 and 2 do start without node 3.

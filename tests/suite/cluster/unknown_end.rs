@@ -10,9 +10,9 @@ use tidegate_tests::nodes::Nodes;
 
 use super::{command, fault, must, place, write};
 
-/// Writes records to partition 0 of a new topic with these replicas. Returns the end of the log.
-fn fill(nodes: &Nodes, partitions: &[&[u8]]) -> u64 {
-    place(nodes, "t", partitions, &json!({}));
+/// Writes records to a new topic on the nodes 3 and 2. Returns the end of the log.
+fn fill(nodes: &Nodes) -> u64 {
+    place(nodes, "t", &[&[3, 2]], &json!({}));
     (0..3).for_each(|n| write(nodes, 3, "t", &json!(n)));
     must(nodes, 3, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"].as_u64().unwrap()
 }
@@ -105,7 +105,7 @@ fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
 fn a_leader_that_does_not_know_the_end_names_none() {
     let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
     nodes.start_all().unwrap();
-    let end = fill(&nodes, &[&[3, 2]]);
+    let end = fill(&nodes);
     lose_leader(&mut nodes);
     elect_forgetful_replica(&nodes);
     let scratch = tempfile::tempdir().unwrap();
@@ -146,37 +146,4 @@ fn a_leader_that_does_not_know_the_end_names_none() {
         let records: usize = frames.filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();
         assert_eq!(records as u64, end);
     }
-}
-
-/// A reader that began after the whole log would get only the later steps of the transaction.
-#[test]
-fn latest_is_before_an_open_transaction() {
-    let mut nodes = Nodes::new(3).unwrap().with_long_sessions();
-    nodes.start_all().unwrap();
-    // A stream begins only if one of its partitions has a leader.
-    let first = fill(&nodes, &[&[3, 2], &[1, 2]]);
-    let begun = must(&nodes, 3, "POST", "/v1/transactions", &json!({"timeout_ms": 60_000}));
-    let step = format!("/v1/transactions/{}/steps/0", begun["transaction_id"].as_str().unwrap());
-    must(
-        &nodes,
-        3,
-        "PUT",
-        &step,
-        &json!({"produce": [{"topic": "t", "partition": 0, "records": [{"value": "open"}]}]}),
-    );
-    write(&nodes, 3, "t", &json!("held back"));
-
-    lose_leader(&mut nodes);
-    let open = || Stream::open(nodes.at.client(1), "/v1/topics/t/stream?at=latest", "").ok();
-    let mut waiting = nodes.until("the stream begins", open).unwrap();
-    elect_forgetful_replica(&nodes);
-    for node in [1, 2] {
-        let found = answers(&nodes, node, first);
-        assert_eq!([&found["new reader"], &found["new group"]], [&json!(first); 2], "node {node}");
-    }
-
-    nodes.start(3).unwrap();
-    write(&nodes, 2, "t", &json!("later"));
-    let frame = std::iter::repeat_with(|| waiting.frame().unwrap()).find(|frame| frame["records"][0].is_object());
-    assert_eq!(frame.unwrap()["records"][0]["value"], "held back");
 }

@@ -9,7 +9,7 @@ use tidegate_tests::reading::events;
 use super::*;
 
 /// The configs of a topic whose tombstones are removed by the second compaction.
-pub(crate) fn table_config() -> Value {
+fn table_config() -> Value {
     json!({"cleanup.policy": "compact", "segment.ms": "20", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0"})
 }
 
@@ -22,7 +22,7 @@ pub(crate) fn table() -> Site {
 }
 
 /// Writes the key `other` until compaction has removed the record at `offset`.
-pub(crate) fn until_removed(caller: &Caller, offset: &Value) {
+fn until_removed(caller: &Caller, offset: &Value) {
     let begun = Instant::now();
     while caller.call("GET", &format!("/v1/topics/t/partitions/0/records/{offset}"), &Value::Null).unwrap().status
         != 404

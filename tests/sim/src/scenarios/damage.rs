@@ -1,22 +1,23 @@
-//! Recovery of a replica that has an older copy of its disk, has lost files, or has missed removed records.
+//! Recovery of a replica that has an older copy of its disk, has lost or damaged files, or has missed removed records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Acks, Fault, FaultKind, FetchRequest, Gateway, Isolation, NewMove, NewTopic, OffsetReset, PartitionName,
-    PartitionState, ProduceOptions, RequestIdentity, StartPosition,
+    Acks, BrokerConfig, ElectionOutcome, Fault, FaultKind, FetchRequest, Gateway, Isolation, NewMove, NewTopic,
+    OffsetReset, PartitionName, PartitionState, ProduceOptions, RequestIdentity, StartPosition,
 };
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_storage::io::{Crash, Io as _, read_small};
 use tidegate_types::{ErrorCode, NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
-use super::steps::{A, B, C, TOPIC, append, kill_until_fenced, restart, trim, until};
+use super::steps::{A, B, C, TOPIC, append, fetch_from, kill_until_fenced, restart, trim, until};
 use crate::checks::until_healthy;
 use crate::client::{Failure, Record, decode, fetch_limits, new_record, request_to, retry};
 use crate::disk::Disk;
+use crate::trace::times_logged;
 use crate::workloads::Workload;
 use crate::world::world;
 
@@ -28,6 +29,8 @@ pub const ALL: &[Workload] = scenarios![
     a_replica_that_has_missed_a_tombstone_forgets_the_key,
     a_new_replica_knows_the_idempotency_keys_of_its_leader,
     a_killed_follower_copies_its_lost_directories,
+    a_lost_only_replica_does_not_begin_again,
+    wrong_bytes_are_repaired,
 ];
 
 pub const COMPACTED: &[(&str, &str)] = &[
@@ -109,20 +112,16 @@ async fn one_restarted_replica_waits_for_a_second_replica() {
 
 /// The leader removes a value and its tombstone while a follower is down.
 async fn a_replica_that_has_missed_a_tombstone_forgets_the_key() {
-    let has_key = async || read_on_leader(TOPIC).await.iter().any(|record| record.key.as_deref() == Some(b"anna"));
     place(TOPIC, &[A, B, C], COMPACTED).await;
     retry("produce", |gateway| send(gateway, TOPIC, "anna", Some(0), Acks::All)).await.unwrap();
-    assert!(has_key().await);
+    assert_eq!(values_of("anna").await, [Some(0)]);
 
     stop(C).await;
-    retry("produce", |gateway| send(gateway, TOPIC, "anna", None, Acks::All)).await.unwrap();
-    while has_key().await {
-        write_and_pause().await;
-    }
+    delete_and_compact("anna").await;
 
     restart_all().await;
     move_to(TOPIC, &[C, A, B]).await;
-    assert!(!has_key().await, "the deleted key has returned");
+    assert_eq!(values_of("anna").await, [], "the deleted key has returned");
 }
 
 /// The batch of the first request is deleted before the partition moves.
@@ -159,6 +158,61 @@ async fn a_killed_follower_copies_its_lost_directories() {
     }
 }
 
+/// Neither a journal nor a saved offset shows that the logs had a record.
+async fn a_lost_only_replica_does_not_begin_again() {
+    reconfigure(C, |config| {
+        config.journal_bytes = 0;
+        config.checkpoint_interval = Duration::from_secs(3_600);
+    })
+    .await;
+    for topic in ["removed", "emptied"] {
+        place(topic, &[C], &[]).await;
+        write(topic, 0..1).await;
+    }
+
+    kill(&[C]);
+    let files = world().machine(C).disk().files;
+    files.remove_dir_all("/data/removed-0".as_ref()).unwrap();
+    files.open(first_segment("emptied").as_ref()).unwrap().set_len(0).unwrap();
+    restart(C);
+
+    for (topic, kind) in [("removed", FaultKind::NoLeader), ("emptied", FaultKind::PartitionOffline)] {
+        until_fault(C, |it| it.kind == kind && it.partition.as_ref().is_some_and(|it| it.topic.as_str() == topic))
+            .await;
+        let result = request_to(C, "produce", |gateway| send(gateway, topic, "key", Some(1), Acks::All)).await;
+        assert!(result.unwrap_err().is_transient(), "{topic}");
+        retry("delete topic", |gateway| async move { Ok(gateway.delete_topic(topic).await?) }).await.unwrap();
+    }
+}
+
+/// A read finds the damage on the leader, and the background scan finds it on a follower. Both replicas are
+/// re-replicated.
+async fn wrong_bytes_are_repaired() {
+    const KEY: &str = "the damaged record";
+    reconfigure(C, |config| config.scan_pause = Duration::from_secs(3_600)).await;
+    place(TOPIC, &[C, B, A], &[]).await;
+    write(TOPIC, 0..5).await;
+    retry("produce", |gateway| send(gateway, TOPIC, KEY, Some(5), Acks::All)).await.unwrap();
+    write(TOPIC, 6..10).await;
+
+    for (repairs, node) in (1..).zip([C, B]) {
+        let find = || memchr::memmem::find(&read_file(node, &first_segment(TOPIC)), KEY.as_bytes());
+        until("the record is in its segment", || find().is_some()).await;
+        world().machine(node).disk().files.flip_bit(first_segment(TOPIC).as_ref(), find().unwrap() as u64, 5).unwrap();
+
+        if node == C {
+            let fetched = request_to(C, "fetch", |gateway| fetch_from(gateway, StartPosition::Offset(5))).await;
+            assert_eq!(fetched.unwrap().first(), Some(&5));
+        }
+        until("the record is intact again", || find().is_some()).await;
+        until_healthy().await;
+        assert_eq!(times_logged("re-replicating the damaged replica"), repairs);
+    }
+
+    move_to(TOPIC, &[B, C, A]).await;
+    assert_values(TOPIC, 0..10).await;
+}
+
 /// Creates a topic with one partition. The log stays in one segment unless `config` sets `segment.ms`.
 pub async fn place(topic: &'static str, replicas: &'static [NodeId], config: &[(&str, &str)]) {
     let config = [("segment.ms", "3600000")].iter().chain(config);
@@ -186,11 +240,11 @@ pub async fn reassign(topic: &'static str, replicas: &'static [NodeId]) {
     retry("reassign", reassign).await.unwrap();
 }
 
-async fn elect(topic: &'static str, kind: RequestedElection) {
+pub async fn elect(topic: &'static str, kind: RequestedElection) -> ElectionOutcome {
     let elect = |gateway: &'static Gateway| async move {
         Ok(gateway.elect_leaders(kind, Some(&[partition_name(topic)])).await?)
     };
-    retry("elect", elect).await.unwrap();
+    retry("elect", elect).await.unwrap()[0].outcome
 }
 
 /// Moves the partition, and waits until all replicas are in sync and the first one leads.
@@ -227,6 +281,20 @@ pub async fn write(topic: &'static str, values: Range<u8>) {
 pub async fn write_and_pause() {
     write(TOPIC, 0..1).await;
     sleep(Duration::from_millis(400)).await;
+}
+
+/// Deletes a key, and writes other records until compaction has removed the tombstone.
+pub async fn delete_and_compact(key: &'static str) {
+    retry("produce", |gateway| send(gateway, TOPIC, key, None, Acks::All)).await.unwrap();
+    while !values_of(key).await.is_empty() {
+        write_and_pause().await;
+    }
+}
+
+/// The values of a key in the leader's log. `None` stands for a tombstone.
+pub async fn values_of(key: &str) -> Vec<Option<u8>> {
+    let records = read_on_leader(TOPIC).await.into_iter().filter(|it| it.key.as_deref() == Some(key.as_bytes()));
+    records.map(|record| Some(record.value?[0])).collect()
 }
 
 /// Reads all records through the leader, because another node may serve its own replica.
@@ -269,7 +337,7 @@ pub async fn until_fault(node: NodeId, is_expected: impl Fn(&Fault) -> bool) {
     }
 }
 
-async fn until_same_metadata() {
+pub async fn until_same_metadata() {
     let versions = || world().gateways().map(|gateway| gateway.metadata().version);
     until("all nodes have the same metadata", || versions().min() == versions().max()).await;
 }
@@ -285,12 +353,19 @@ pub async fn stop(node: NodeId) {
     process.ended.cancelled().await;
 }
 
+/// Restarts a node with a configuration of its own.
+pub async fn reconfigure(node: NodeId, configure: fn(&mut BrokerConfig)) {
+    stop(node).await;
+    world().machine(node).state.lock().configure = configure;
+    restart_all().await;
+}
+
 pub async fn restart_all() {
     [A, B, C].into_iter().for_each(restart);
     until_healthy().await;
 }
 
-fn copy_disk(node: NodeId) -> Disk {
+pub fn copy_disk(node: NodeId) -> Disk {
     world().machine(node).disk().after(Crash::Kill)
 }
 

@@ -1,17 +1,15 @@
 //! The cluster replaces a node that is dead or unreachable, but not one that is only slow.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidegate_cluster::{Gateway, ProduceOptions, StartPosition, TopicChange, TransactionOptions};
+use tidegate_cluster::{Gateway, ProduceOptions, StartPosition, TransactionOptions};
 use tidegate_storage::io::Crash;
 use tidegate_types::{ErrorCode, NodeId};
 use tokio::time::sleep;
 
 use super::steps::*;
 use crate::checks::until_healthy;
-use crate::client::{new_record, read_all, request_to, retry};
+use crate::client::{new_record, request_to, retry};
 use crate::network::{Effect, Rule};
 use crate::workloads::Workload;
 use crate::world::world;
@@ -30,13 +28,6 @@ pub const ALL: &[Workload] = scenarios![
     no_commit_is_called_visible_during_the_lease_of_a_fenced_node,
 ];
 
-fn controller_and_others() -> [NodeId; 3] {
-    let controller = gateway_of(A).describe_cluster().controller.unwrap();
-    let mut nodes = [A, B, C];
-    nodes.sort_by_key(|node| *node != controller);
-    nodes
-}
-
 fn block(from: &[NodeId], to: &[NodeId]) {
     let from = from.iter().copied().collect();
     let to = to.iter().copied().collect();
@@ -45,39 +36,6 @@ fn block(from: &[NodeId], to: &[NodeId]) {
 
 async fn until_fenced(node: NodeId) {
     until("the node is fenced", || world().metadata().online_since(node).is_none()).await;
-}
-
-/// A producer that writes numbered records while a scenario injects faults.
-#[derive(Default)]
-struct Load {
-    acknowledged: Cell<u64>,
-}
-
-impl Load {
-    /// Writes until the faults have ended, and checks that each record is stored once, at its acknowledged offset.
-    async fn during(&self, faults: impl Future<Output = ()>) {
-        let is_over = Cell::new(false);
-        let write = async {
-            while !is_over.get() {
-                let next = self.acknowledged.get();
-                assert_eq!(retry("produce", |gateway| produce(gateway, next as i32)).await.unwrap(), next);
-                self.acknowledged.set(next + 1);
-                sleep(random::millis(..200)).await;
-            }
-        };
-        tokio::join!(write, async {
-            self.progresses().await;
-            faults.await;
-            until_healthy().await;
-            is_over.set(true);
-        });
-        assert!(read_all(TOPIC, 0).await.iter().map(|record| record.offset).eq(0..self.acknowledged.get()));
-    }
-
-    async fn progresses(&self) {
-        let before = self.acknowledged.get();
-        until("more records are acknowledged", || self.acknowledged.get() > before + 1).await;
-    }
 }
 
 /// Injects a fault into the partition's leader, which is the controller in some seeds.
@@ -123,8 +81,7 @@ async fn all_nodes_are_killed_and_started_in_every_order() {
             assert_eq!(world().gateways().count(), 0, "a node serves clients without a majority");
 
             restart(order[1]);
-            let is_ready = || world().machine(order[1]).gateway().is_some_and(|it| it.readiness().is_online);
-            until("the second node is ready", is_ready).await;
+            until_online(order[1]).await;
             restart(order[2]);
             until_healthy().await;
             load.progresses().await;
@@ -190,16 +147,10 @@ async fn slow_is_not_dead() {
     let [controller, other, _] = controller_and_others();
     create_topic_on(&[A, B, C]).await;
     let usual = [A, B, C].map(|node| (node, set_sync_time(node, Duration::from_millis(900))));
-    let set_retention = |value: &'static str| {
-        retry_on(other, move |gateway| async move {
-            let config = BTreeMap::from([("retention.ms".to_owned(), Some(value.to_owned()))]);
-            Ok(gateway.alter_topic(TOPIC, TopicChange { partitions: None, config }).await?)
-        })
-    };
 
-    set_retention("1000000").await.unwrap();
+    set_topic_config(other, "retention.ms", "1000000").await;
     world().machine(controller).crash(Crash::Kill, Duration::MAX);
-    set_retention("2000000").await.unwrap();
+    set_topic_config(other, "retention.ms", "2000000").await;
 
     for (node, time) in usual {
         set_sync_time(node, time);
@@ -241,11 +192,7 @@ async fn a_replaced_leader_misses_no_acknowledged_record() {
 
 /// The other nodes cannot tell a killed node from one whose firewall refuses connections.
 async fn no_commit_is_called_visible_during_the_lease_of_a_fenced_node() {
-    let lengthen_sessions = async |gateway: &'static Gateway| {
-        let change = BTreeMap::from([("broker.session.timeout.ms".to_owned(), Some("60000".to_owned()))]);
-        Ok(gateway.alter_cluster_config(&change).await?)
-    };
-    retry("change config", lengthen_sessions).await.unwrap();
+    set_cluster_config("broker.session.timeout.ms", "60000").await;
     let [controller, killed, other] = controller_and_others();
     create_topic_on(&[killed, controller, other]).await;
     let commit = async |gateway: &'static Gateway| {

@@ -4,34 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Fault, FaultKind, Gateway, GroupPoll, GroupStart, GroupSubscription, NewMove, NewTopic, OffsetCommit,
-    PartitionName, StartPosition,
+    Fault, FaultKind, FetchRequest, Gateway, GroupPoll, GroupStart, GroupSubscription, Isolation, NewMove, NewTopic,
+    OffsetCommit, OffsetReset, PartitionName, ProduceOptions, StartPosition, TransactionOptions,
 };
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_model::security::Resource;
-use tidegate_storage::io::Crash;
-use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, Offset, PartitionIndex, TopicName};
+use tidegate_storage::io::{Crash, Io as _};
+use tidegate_types::{ErrorCode, GroupId, MemberId, Offset, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
+use super::damage::{elect, kill, partition, place, restart_all, until_fault};
 use super::steps::*;
 use crate::checks::{PROBE_TOPIC, until_healthy};
-use crate::client::{Failure, decode, fetch_limits, request_to, retry};
+use crate::client::{Failure, decode, fetch_limits, new_record, request_to, retry};
 use crate::workloads::Workload;
 use crate::world::world;
 
 pub const ALL: &[Workload] = scenarios![
     the_last_of_two_replicas_serves_reads,
     the_last_of_two_coordinators_returns_no_older_commit,
+    latest_is_before_an_open_transaction,
     all_nodes_count_the_same_faults,
     health_names_silent_nodes_and_a_missing_controller,
     the_next_coordinator_removes_only_the_dead_member,
 ];
-
-async fn until_fault(node: NodeId, kind: FaultKind, is_meant: impl Fn(&Fault) -> bool) {
-    let shows =
-        |gateway: &Gateway| gateway.describe_cluster().health.faults.iter().any(|it| it.kind == kind && is_meant(it));
-    until(&format!("node {node} shows {kind:?}"), || world().machine(node).gateway().is_some_and(shows)).await;
-}
 
 fn new_topic() -> NewTopic {
     NewTopic {
@@ -40,6 +36,10 @@ fn new_topic() -> NewTopic {
         replication_factor: None,
         config: BTreeMap::new(),
     }
+}
+
+fn names_topic(fault: &Fault) -> bool {
+    fault.partition.as_ref().is_some_and(|it| it.topic.as_str() == TOPIC)
 }
 
 fn group() -> GroupId {
@@ -53,8 +53,7 @@ async fn the_last_of_two_replicas_serves_reads() {
         retry("produce", |gateway| produce(gateway, sequence)).await.unwrap();
     }
     kill_until_fenced(C).await;
-    let names_topic = |fault: &Fault| fault.partition.as_ref().is_some_and(|it| it.topic.as_str() == TOPIC);
-    until_fault(A, FaultKind::NotEnoughReplicas, names_topic).await;
+    until_fault(A, |it| it.kind == FaultKind::NotEnoughReplicas && names_topic(it)).await;
 
     // The follower may not have heard that the last record was acknowledged.
     for offset in 0..2 {
@@ -109,13 +108,73 @@ async fn the_last_of_two_coordinators_returns_no_older_commit() {
     until("the partition is offline", || state().unwrap().leader.is_none()).await;
     elect(RequestedElection::Unclean).await.unwrap();
     until("B coordinates the group", || state().unwrap().leader == Some(B)).await;
-    until_fault(A, FaultKind::NotEnoughReplicas, |_| true).await;
+    until_fault(A, |it| it.kind == FaultKind::NotEnoughReplicas).await;
 
     match request_to(A, "describe group", async |gateway| Ok(gateway.describe_group(&group()).await?)).await {
         Ok(description) => assert_eq!(description.offsets[0].1.next_offset.get(), 2),
         Err(failure) => assert!(failure.is_transient(), "{failure}"),
     }
     restart(C);
+}
+
+/// The new leader does not know the partition's end. A reader that began after its whole log would get only the later
+/// steps of the transaction.
+async fn latest_is_before_an_open_transaction() {
+    const FIRST: PartitionIndex = PartitionIndex::new(0);
+    place(TOPIC, &[C, B], &[]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+    let begin = async |gateway: &'static Gateway| {
+        let options = TransactionOptions { timeout: Some(Duration::from_secs(60)), name: None };
+        Ok(gateway.begin_transaction(options).await?.id)
+    };
+    let id = retry("begin", begin).await.unwrap();
+    let write_step = |gateway: &'static Gateway| async move {
+        let mut step = gateway.transaction_step()?;
+        let mut produce = gateway.produce(&*gateway.topic(TOPIC)?, ProduceOptions::default())?;
+        produce.push(&new_record(None, Some(b"open")))?;
+        step.add_part(produce)?;
+        Ok(gateway.write_step(id, 0, step).await?)
+    };
+    retry("write step", write_step).await.unwrap();
+    retry("produce", |gateway| produce(gateway, 1)).await.unwrap();
+
+    // Without its checkpoint, B has forgotten that the records were acknowledged.
+    kill(&[A, B, C]);
+    world().machine(B).disk().files.remove_file("/data/replication-offset-checkpoint".as_ref()).unwrap();
+    restart(A);
+    restart(B);
+    until_fault(A, |it| it.kind == FaultKind::NoLeader && names_topic(it)).await;
+    until("B has reported its log end", || partition(TOPIC).election.reports.contains_key(&B)).await;
+
+    // A stream that starts at `latest` while the partition has no leader keeps this position.
+    let start_stream = async |gateway: &'static Gateway| {
+        Ok(gateway.open_or_await_log(&*gateway.topic(TOPIC)?, FIRST).await?.position(Offset::MAX))
+    };
+    let waiting = retry_on(A, start_stream).await.unwrap();
+    elect(TOPIC, RequestedElection::Unclean).await;
+    until_fault(A, |it| it.kind == FaultKind::NotEnoughReplicas && names_topic(it)).await;
+
+    let starts = |gateway: &'static Gateway| async move {
+        let topic = gateway.topic(TOPIC)?;
+        let stream = gateway.open_log(&topic, FIRST).await?.resume_at(waiting)?;
+
+        let limits = fetch_limits(Duration::ZERO);
+        let position = StartPosition::Latest;
+        let request = FetchRequest { position, reset: OffsetReset::Error, limits, isolation: Isolation::Committed };
+        let fetched = gateway.fetch(&topic, FIRST, request).await?;
+
+        let group = GroupId::new(&format!("new-{}", gateway.node_id())).unwrap();
+        let subscription = subscription(TOPIC);
+        gateway.join_group(&group, &MemberId::new("m").unwrap(), subscription, GroupStart::Latest, None, false).await?;
+        let committed = gateway.describe_group(&group).await?.offsets[0].1.next_offset;
+        Ok([stream, fetched.next_offset, committed].map(Offset::get))
+    };
+    for node in [A, B] {
+        assert_eq!(retry_on(node, starts).await.unwrap(), [1; 3], "node {node}");
+    }
+
+    restart_all().await;
+    retry("abort", |gateway| async move { Ok(gateway.abort_transaction(id).await?) }).await.unwrap();
 }
 
 /// A heartbeat lists only the worst faults of its node.
@@ -150,15 +209,19 @@ async fn health_names_silent_nodes_and_a_missing_controller() {
     for node in [B, C] {
         world().machine(node).process().unwrap().pid.pause(Duration::from_secs(20));
     }
-    until_fault(A, FaultKind::NoController, |_| true).await;
-    until_fault(A, FaultKind::NodeUnresponsive, |it| it.detail == "this node gets no response from nodes 2, 3").await;
+    until_fault(A, |it| it.kind == FaultKind::NoController).await;
+    let detail = "this node gets no response from nodes 2, 3";
+    until_fault(A, |it| it.kind == FaultKind::NodeUnresponsive && it.detail == detail).await;
+}
+
+fn subscription(topic: &str) -> GroupSubscription {
+    let topics = [TopicName::new(topic).unwrap()].into();
+    GroupSubscription { topics, session_timeout_ms: 6_000, max_poll_interval_ms: 300_000, ..Default::default() }
 }
 
 /// Joins the group as a member that is named after its topic.
 async fn join(gateway: &Gateway, topic: &str) -> Result<tidegate_cluster::GroupCursor, Failure> {
-    let topics = [TopicName::new(topic).unwrap()].into();
-    let subscription =
-        GroupSubscription { topics, session_timeout_ms: 6_000, max_poll_interval_ms: 300_000, ..Default::default() };
+    let subscription = subscription(topic);
     let member = MemberId::new(topic).unwrap();
     Ok(gateway.join_group(&group(), &member, subscription, GroupStart::Earliest, None, false).await?.cursor())
 }

@@ -11,9 +11,13 @@ mod damage;
 mod failover;
 mod health;
 mod leader_epochs;
+mod membership;
+mod moves;
 mod regressions;
 mod replication;
+mod stale_voters;
 mod steps;
+mod tombstones;
 
 use crate::settings;
 use crate::workloads::Workload;
@@ -22,6 +26,10 @@ const ALL: &[&[Workload]] = &[
     failover::ALL,
     health::ALL,
     damage::ALL,
+    stale_voters::ALL,
+    membership::ALL,
+    moves::ALL,
+    tombstones::ALL,
     leader_epochs::ALL,
     regressions::ALL,
     replication::failures::ALL,

@@ -1,20 +1,24 @@
 //! The steps that several scenarios use.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidegate_cluster::{
     FetchRequest, Gateway, Isolation, NewTopic, OffsetReset, ProduceOptions, RequestIdentity, StartPosition,
+    TopicChange,
 };
+use tidegate_controller::tasks::MemberStatus;
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_storage::io::Crash;
 use tidegate_types::{NodeId, PartitionIndex, TopicName};
+use tokio::time::sleep;
 
 use crate::checks::{eventually, until_healthy};
-use crate::client::{Failure, decode, fetch_limits, new_record, request, request_to, retry};
+use crate::client::{Failure, decode, fetch_limits, new_record, read_all, request, request_to, retry};
 use crate::network::{Effect, Rule};
-use crate::os;
 use crate::world::world;
+use crate::{os, random};
 
 /// Node 1 bootstraps the cluster, so it is the first controller.
 pub const A: NodeId = NodeId::new(1);
@@ -115,4 +119,78 @@ pub async fn fetch_from(gateway: &Gateway, position: StartPosition) -> Result<Ve
     let request = FetchRequest { position, reset: OffsetReset::Error, limits, isolation: Isolation::Committed };
     let fetched = gateway.fetch(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), request).await?;
     Ok(decode(&fetched.batches, 0).iter().map(|record| record.offset).collect())
+}
+
+/// A fourth node, which runs only if a scenario starts it.
+pub const SPARE: NodeId = NodeId::new(4);
+
+pub fn controller_and_others() -> [NodeId; 3] {
+    let controller = gateway_of(A).describe_cluster().controller.unwrap();
+    let mut nodes = [A, B, C];
+    nodes.sort_by_key(|node| *node != controller);
+    nodes
+}
+
+pub async fn set_cluster_config(name: &str, value: &str) {
+    let alter = |gateway: &'static Gateway| {
+        let change = BTreeMap::from([(name.to_owned(), Some(value.to_owned()))]);
+        async move { Ok(gateway.alter_cluster_config(&change).await?) }
+    };
+    retry("change config", alter).await.unwrap();
+}
+
+pub async fn set_topic_config(through: NodeId, name: &str, value: &str) {
+    let alter = |gateway: &'static Gateway| {
+        let config = BTreeMap::from([(name.to_owned(), Some(value.to_owned()))]);
+        async move { Ok(gateway.alter_topic(TOPIC, TopicChange { partitions: None, config }).await?) }
+    };
+    retry_on(through, alter).await.unwrap();
+}
+
+pub async fn until_online(node: NodeId) {
+    let is_online = || world().machine(node).gateway().is_some_and(|gateway| gateway.readiness().is_online);
+    until(&format!("node {node} is online"), is_online).await;
+}
+
+/// Waits until a starting node gives this reason for its delay. A real node shows the reason in `/readyz`.
+pub async fn until_waiting(node: NodeId, reason: &str) {
+    let status = || Some(world().machine(node).process()?.controller.get()?.status().borrow().clone());
+    eventually(|| match status() {
+        Some(MemberStatus::Waiting(given)) if given.contains(reason) => Ok(()),
+        other => Err(format!("node {node} does not say '{reason}', but {other:?}")),
+    })
+    .await;
+}
+
+/// A producer that writes numbered records while a scenario injects faults.
+#[derive(Default)]
+pub struct Load {
+    acknowledged: Cell<u64>,
+}
+
+impl Load {
+    /// Writes until the faults have ended, and checks that each record is stored once, at its acknowledged offset.
+    pub async fn during(&self, faults: impl Future<Output = ()>) {
+        let is_over = Cell::new(false);
+        let write = async {
+            while !is_over.get() {
+                let next = self.acknowledged.get();
+                assert_eq!(retry("produce", |gateway| produce(gateway, next as i32)).await.unwrap(), next);
+                self.acknowledged.set(next + 1);
+                sleep(random::millis(..200)).await;
+            }
+        };
+        tokio::join!(write, async {
+            self.progresses().await;
+            faults.await;
+            until_healthy().await;
+            is_over.set(true);
+        });
+        assert!(read_all(TOPIC, 0).await.iter().map(|record| record.offset).eq(0..self.acknowledged.get()));
+    }
+
+    pub async fn progresses(&self) {
+        let before = self.acknowledged.get();
+        until("more records are acknowledged", || self.acknowledged.get() > before + 1).await;
+    }
 }
