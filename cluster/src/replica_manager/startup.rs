@@ -92,13 +92,6 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    /// Waits until all of this node's replicas are open, and lead or follow as of metadata `version` or later.
-    #[cfg(test)]
-    pub(crate) async fn wait_for_roles(&self, version: u64) {
-        self.wait_for_version(version).await;
-        self.wait_for_open_roles(version).await;
-    }
-
     /// Waits until the replicas that are already open lead or follow as of metadata `version` or later.
     pub(crate) async fn wait_for_open_roles(&self, version: u64) {
         self.wait_for_assignments(version).await;

@@ -2,6 +2,7 @@
 //! a connection is refused or breaks, and a request can arrive long after its sender has given up.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -39,7 +40,14 @@ pub enum Effect {
     Break(u64),
     /// Requests that their senders retry are sometimes delivered a second time, up to two seconds later.
     Duplicate,
+    /// Requests of this kind and their responses wait until the rule ends or is removed.
+    Hold(Kind),
+    /// Like `Hold`, only for responses that are sent from files. The files are read afterwards.
+    HoldFiles,
 }
+
+/// Set when `HoldFiles` first holds a response, so that a scenario can wait for that event.
+pub static HAS_HELD_FILES: AtomicBool = AtomicBool::new(false);
 
 /// The transport of one node.
 #[derive(Debug)]
@@ -62,6 +70,12 @@ impl Route {
         self.rules().iter().any(|rule| rule.effect == effect)
     }
 
+    async fn hold(self, effect: Effect) {
+        while self.has(effect) {
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
     /// Waits while a request or its response is under way. Returns `None` if the connection breaks.
     async fn transmit(self, request: &Bytes) -> Option<()> {
         for rule in self.rules() {
@@ -75,7 +89,8 @@ impl Route {
                     sleep(most * random::number(..100) as u32 / 100).await
                 }
                 Effect::Break(odds) => (!random::one_in(odds)).then_some(())?,
-                Effect::Refuse | Effect::Duplicate => {}
+                Effect::Hold(kind) if kind == kind_of(request) => self.hold(rule.effect).await,
+                Effect::Refuse | Effect::Duplicate | Effect::Hold(_) | Effect::HoldFiles => {}
             }
         }
         Some(())
@@ -94,7 +109,7 @@ impl Route {
             let request = request.clone();
             process.runtime().spawn(async move {
                 sleep(random::millis(..2_000)).await;
-                respond(process, &request).await
+                self.respond(process, &request).await
             });
         }
 
@@ -122,21 +137,23 @@ impl Route {
         };
         let response = tokio::select! {
             biased;
-            response = respond(process, &request) => response?,
+            response = self.respond(process, &request) => response?,
             _ = closed => return None,
         };
 
         self.transmit(&request).await?;
         reply.send(response).ok()
     }
-}
 
-async fn respond(process: &Process, request: &Bytes) -> Option<Bytes> {
-    let body = process.service.get()?.answer(request).await.expect("nodes send only valid messages");
-    if body.0.iter().any(|part| matches!(part, BodyPart::Files(_))) {
-        tokio::task::spawn_blocking(|| body.read()).await.ok()?.ok()
-    } else {
-        body.read().ok()
+    async fn respond(self, process: &Process, request: &Bytes) -> Option<Bytes> {
+        let body = process.service.get()?.answer(request).await.expect("nodes send only valid messages");
+        if body.0.iter().any(|part| matches!(part, BodyPart::Files(_))) {
+            HAS_HELD_FILES.fetch_or(self.has(Effect::HoldFiles), Ordering::Relaxed);
+            self.hold(Effect::HoldFiles).await;
+            tokio::task::spawn_blocking(|| body.read()).await.ok()?.ok()
+        } else {
+            body.read().ok()
+        }
     }
 }
 

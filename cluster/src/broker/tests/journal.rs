@@ -1,6 +1,5 @@
 //! Tests a broker with a journal (write-ahead log), and writes that overlap with a sync.
 
-use super::replication::cluster::until;
 use super::*;
 
 const PARTITIONS: u32 = 24;

@@ -14,19 +14,19 @@ const FIRST: PartitionIndex = PartitionIndex::new(0);
 const AT_ONCE: FetchLimits =
     FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO, max_offsets: None };
 
-pub(super) fn first_of(broker: &Broker) -> PartitionRef {
+fn first_of(broker: &Broker) -> PartitionRef {
     PartitionRef::new(&broker.topic("t").unwrap(), FIRST)
 }
 
 /// A transaction with one record in the topic `t`. All records have the same key.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Open {
+struct Open {
     producer: ProducerEpoch,
     records_end: Offset,
 }
 
 impl Open {
-    pub(super) async fn write(broker: &Broker, id: u64, value: &str) -> Self {
+    async fn write(broker: &Broker, id: u64, value: &str) -> Self {
         let producer = ProducerEpoch::first(FIRST, id);
         let mut set = RecordSetBuilder::with_capacity(&broker.config().limits, 1, 0);
         set.push(broker.now(), Encoding::Text, Some(b"k"), Some(value.as_bytes()), [].into_iter()).unwrap();
@@ -41,20 +41,15 @@ impl Open {
     }
 
     /// Returns whether the record is below the last stable offset.
-    pub(super) async fn end(self, broker: &Broker, outcome: Outcome) -> Result<bool, Error> {
+    async fn end(self, broker: &Broker, outcome: Outcome) -> Result<bool, Error> {
         self.send_marker(broker, outcome, Some(self.records_end)).await
     }
 
-    pub(super) async fn send_marker(
-        self,
-        broker: &Broker,
-        outcome: Outcome,
-        visible_at: Option<Offset>,
-    ) -> Result<bool, Error> {
+    async fn send_marker(self, broker: &Broker, outcome: Outcome, visible_at: Option<Offset>) -> Result<bool, Error> {
         Ok(broker.leaders().end_transaction(&first_of(broker), self.marker(outcome), visible_at).await?.is_visible)
     }
 
-    pub(super) fn marker(self, outcome: Outcome) -> Marker {
+    fn marker(self, outcome: Outcome) -> Marker {
         Marker { producer: self.producer, first_offset: None, outcome, coordinator_epoch: LeaderEpoch::ZERO }
     }
 }
@@ -65,7 +60,7 @@ async fn subscribe(broker: &Broker, position: StartPosition, bound: ReadBound) -
 }
 
 /// The committed values of one read.
-pub(super) async fn committed(broker: &Broker, position: StartPosition) -> Vec<String> {
+async fn committed(broker: &Broker, position: StartPosition) -> Vec<String> {
     values(&subscribe(broker, position, ReadBound::LastStable).await.fetch_one(AT_ONCE).await.unwrap())
 }
 

@@ -26,22 +26,28 @@ use produce::{Sent, text};
 use quorum::{Member, SharedMetadata};
 
 mod compact;
+mod coordinator;
 mod durability;
 mod health;
 mod journal;
 mod losses;
 mod markers;
+mod peer;
 mod produce;
 mod queues;
 mod quorum;
 mod ranges;
-mod replication;
 mod retention;
 mod subscription;
 mod topics;
 mod trim;
 
 const LONG: Duration = Duration::from_secs(60);
+
+/// Waits for something that has to happen.
+async fn until<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(LONG, future).await.unwrap_or_else(|_| panic!("waited in vain until {what}"))
+}
 
 /// The clocks of the machine. A test can set them forward.
 #[derive(Debug, Default)]
@@ -154,7 +160,7 @@ impl Node {
         BrokerParts {
             config: config(),
             store: Arc::new(store),
-            quorum: Member::start(0, metadata),
+            quorum: Member::start(metadata),
             controller: None,
             peers: Arc::new(NoPeers),
             clock: Arc::clone(clock) as Arc<dyn Clock>,

@@ -10,7 +10,7 @@ const FIRST: PartitionIndex = PartitionIndex::new(0);
 
 /// A produce to one partition.
 #[derive(Debug)]
-pub(super) struct Sent(pub(super) PendingProduce);
+pub(super) struct Sent(PendingProduce);
 
 impl Sent {
     pub(super) async fn wait(self, timeout: Duration) -> Result<AppendReceipt, ProduceError> {
@@ -43,7 +43,7 @@ impl Node {
     }
 }
 
-pub(super) fn submit(
+fn submit(
     gateway: &Gateway,
     topic: &Topic,
     options: ProduceOptions,

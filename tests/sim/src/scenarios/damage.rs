@@ -5,15 +5,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Acks, BrokerConfig, ElectionOutcome, Fault, FaultKind, FetchRequest, Gateway, Isolation, NewMove, NewTopic,
-    OffsetReset, PartitionName, PartitionState, ProduceOptions, RequestIdentity, StartPosition,
+    Acks, BrokerConfig, ElectionOutcome, FaultKind, FetchRequest, Gateway, Isolation, NewMove, NewTopic, OffsetReset,
+    PartitionState, ProduceOptions, RequestIdentity, StartPosition,
 };
 use tidegate_model::metadata::command::RequestedElection;
-use tidegate_storage::io::{Crash, Io as _, read_small};
+use tidegate_storage::io::{Crash, Io as _};
 use tidegate_types::{ErrorCode, NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
-use super::steps::{A, B, C, TOPIC, append, fetch_from, kill_until_fenced, restart, trim, until};
+use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{Failure, Record, decode, fetch_limits, new_record, request_to, retry};
 use crate::disk::Disk;
@@ -225,14 +225,6 @@ pub async fn place(topic: &'static str, replicas: &'static [NodeId], config: &[(
     until_same_metadata().await;
 }
 
-pub fn partition(topic: &str) -> PartitionState {
-    world().metadata().topic(topic).unwrap().partition(PartitionIndex::new(0)).unwrap().clone()
-}
-
-fn partition_name(topic: &str) -> PartitionName {
-    PartitionName { topic: topic.to_owned(), partition: PartitionIndex::new(0) }
-}
-
 pub async fn reassign(topic: &'static str, replicas: &'static [NodeId]) {
     let reassign = |gateway: &'static Gateway| async move {
         Ok(gateway.reassign(&[NewMove { partition: partition_name(topic), replicas: replicas.to_vec() }], None).await?)
@@ -329,14 +321,6 @@ pub async fn assert_values(topic: &'static str, expected: Range<u8>) {
     assert_eq!(values, Vec::from_iter(expected), "{topic}");
 }
 
-/// Polls often, because a repair can clear a fault quickly.
-pub async fn until_fault(node: NodeId, is_expected: impl Fn(&Fault) -> bool) {
-    let is_reported = |gateway: &Gateway| gateway.describe_cluster().health.faults.iter().any(&is_expected);
-    while !world().machine(node).gateway().is_some_and(is_reported) {
-        sleep(Duration::from_millis(20)).await;
-    }
-}
-
 pub async fn until_same_metadata() {
     let versions = || world().gateways().map(|gateway| gateway.metadata().version);
     until("all nodes have the same metadata", || versions().min() == versions().max()).await;
@@ -344,13 +328,6 @@ pub async fn until_same_metadata() {
 
 pub fn kill(nodes: &[NodeId]) {
     nodes.iter().for_each(|node| world().machine(*node).crash(Crash::Kill, Duration::MAX));
-}
-
-pub async fn stop(node: NodeId) {
-    let process = world().machine(node).process().unwrap();
-    world().machine(node).state.lock().down_until = Duration::MAX;
-    process.terminate.cancel();
-    process.ended.cancelled().await;
 }
 
 /// Restarts a node with a configuration of its own.
@@ -371,9 +348,4 @@ pub fn copy_disk(node: NodeId) -> Disk {
 
 pub fn first_segment(topic: &str) -> String {
     format!("/data/{topic}-0/{:020}.log", 0)
-}
-
-/// Returns no bytes if the file is missing.
-pub fn read_file(node: NodeId, path: &str) -> Vec<u8> {
-    read_small(&world().machine(node).disk().files, path.as_ref()).unwrap().unwrap_or_default()
 }

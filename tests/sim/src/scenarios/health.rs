@@ -13,7 +13,7 @@ use tidegate_storage::io::{Crash, Io as _};
 use tidegate_types::{ErrorCode, GroupId, MemberId, Offset, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
-use super::damage::{elect, kill, partition, place, restart_all, until_fault};
+use super::damage::{elect, kill, place, restart_all};
 use super::steps::*;
 use crate::checks::{PROBE_TOPIC, until_healthy};
 use crate::client::{Failure, decode, fetch_limits, new_record, request_to, retry};

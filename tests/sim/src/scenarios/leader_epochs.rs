@@ -8,7 +8,7 @@ use tidegate_types::NodeId;
 use tokio::time::sleep;
 
 use super::damage::*;
-use super::steps::{A, B, C, TOPIC, kill_until_fenced, restart, until};
+use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{decode, request_to, retry};
 use crate::workloads::Workload;
@@ -194,10 +194,6 @@ async fn a_compacted_log_without_its_epochs_is_re_replicated() {
         sleep(Duration::from_millis(5)).await;
     }
     until_healthy().await;
-}
-
-async fn drain(node: NodeId, is_drained: bool) {
-    retry("drain", |gateway| async move { Ok(gateway.drain_node(node, is_drained).await?) }).await.unwrap();
 }
 
 fn current_epoch() -> u32 {

@@ -34,7 +34,10 @@ const ALL: &[&[Workload]] = &[
     regressions::ALL,
     replication::failures::ALL,
     replication::forwarding::ALL,
+    replication::moves::ALL,
     replication::progress::ALL,
+    replication::transactions::ALL,
+    replication::truncation::ALL,
 ];
 
 /// The scenarios that `SCENARIO` names.

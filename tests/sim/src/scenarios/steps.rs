@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidegate_cluster::{
-    FetchRequest, Gateway, Isolation, NewTopic, OffsetReset, ProduceOptions, RequestIdentity, StartPosition,
-    TopicChange,
+    Fault, FetchRequest, Gateway, Isolation, NewTopic, OffsetReset, PartitionName, PartitionState, ProduceOptions,
+    RequestIdentity, StartPosition, TopicChange,
 };
 use tidegate_controller::tasks::MemberStatus;
 use tidegate_model::metadata::command::RequestedElection;
-use tidegate_storage::io::Crash;
+use tidegate_storage::io::{Crash, read_small};
 use tidegate_types::{NodeId, PartitionIndex, TopicName};
 use tokio::time::sleep;
 
@@ -119,6 +119,38 @@ pub async fn fetch_from(gateway: &Gateway, position: StartPosition) -> Result<Ve
     let request = FetchRequest { position, reset: OffsetReset::Error, limits, isolation: Isolation::Committed };
     let fetched = gateway.fetch(&*gateway.topic(TOPIC)?, PartitionIndex::new(0), request).await?;
     Ok(decode(&fetched.batches, 0).iter().map(|record| record.offset).collect())
+}
+
+pub fn partition(topic: &str) -> PartitionState {
+    world().metadata().topic(topic).unwrap().partition(PartitionIndex::new(0)).unwrap().clone()
+}
+
+pub fn partition_name(topic: &str) -> PartitionName {
+    PartitionName { topic: topic.to_owned(), partition: PartitionIndex::new(0) }
+}
+
+/// Polls often, because a repair can clear a fault quickly.
+pub async fn until_fault(node: NodeId, is_expected: impl Fn(&Fault) -> bool) {
+    let is_reported = |gateway: &Gateway| gateway.describe_cluster().health.faults.iter().any(&is_expected);
+    while !world().machine(node).gateway().is_some_and(is_reported) {
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+pub async fn stop(node: NodeId) {
+    let process = world().machine(node).process().unwrap();
+    world().machine(node).state.lock().down_until = Duration::MAX;
+    process.terminate.cancel();
+    process.ended.cancelled().await;
+}
+
+/// Returns no bytes if the file is missing.
+pub fn read_file(node: NodeId, path: &str) -> Vec<u8> {
+    read_small(&world().machine(node).disk().files, path.as_ref()).unwrap().unwrap_or_default()
+}
+
+pub async fn drain(node: NodeId, is_drained: bool) {
+    retry("drain", |gateway| async move { Ok(gateway.drain_node(node, is_drained).await?) }).await.unwrap();
 }
 
 /// A fourth node, which runs only if a scenario starts it.

@@ -4,25 +4,33 @@
 
 pub mod failures;
 pub mod forwarding;
+pub mod moves;
 pub mod progress;
+pub mod transactions;
+pub mod truncation;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidegate_cluster::peer::message::Kind;
 use tidegate_cluster::{
     Acks, AppendReceipt, FetchLimits, FetchRequest, Fetched, Gateway, Isolation, NewMove, NewTopic, OffsetReset,
     PartitionName, PartitionState, ProduceOptions, RequestIdentity, StartPosition,
 };
 use tidegate_model::metadata::command::RequestedElection;
-use tidegate_storage::io::{Crash, FaultPlan, read_small};
-use tidegate_types::{ErrorCode, NodeId, PartitionIndex, StoredBatches, TopicName};
+use tidegate_storage::io::{Crash, FaultPlan, Io as _};
+use tidegate_types::{ErrorCode, NodeId, PartitionIndex, StoredBatch, StoredBatches, TopicName};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::steps::{A, B, C, TOPIC, kill_until_fenced, restart, until};
+use super::steps::{
+    A, B, C, TOPIC, drain, gateway_of, kill_until_fenced, partition, partition_name, read_file, restart, until,
+    until_fault,
+};
 use crate::checks::until_healthy;
 use crate::client::{Failure, Record, decode, new_record, read_all};
-use crate::network::{Effect, Rule};
+use crate::network::{Effect, HAS_HELD_FILES, Rule};
 use crate::os;
 use crate::world::world;
 
@@ -31,6 +39,8 @@ const FIRST: PartitionIndex = PartitionIndex::new(0);
 const LONG: Duration = Duration::from_secs(30);
 /// How long an old leader may wait for its followers during a planned change of the leader.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+/// How long a scenario watches for something that must not happen. It would take a few round trips and syncs.
+const A_WHILE: Duration = Duration::from_secs(1);
 /// Lets one of two replicas accept writes alone.
 const ALONE: (&str, &str) = ("min.insync.replicas", "1");
 
@@ -56,17 +66,13 @@ async fn finish_case() {
     until("the topic's files are removed", has_no_files).await;
 }
 
-fn gateway(node: NodeId) -> &'static Gateway {
-    world().machine(node).gateway().expect("the node serves clients")
-}
-
 /// Starts a request that has no client timeout, so that it can stay pending during the next steps.
 fn spawn<F>(node: NodeId, handler: impl FnOnce(&'static Gateway) -> F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {
     let process = world().machine(node).process().unwrap();
-    process.requests.spawn_on(handler(gateway(node)), process.runtime())
+    process.requests.spawn_on(handler(gateway_of(node)), process.runtime())
 }
 
 fn create(name: &str, partitions: usize, replicas: &[NodeId], config: &[(&str, &str)]) -> JoinHandle<()> {
@@ -88,22 +94,41 @@ async fn configure(name: &str, value: u64) {
     until_applied().await;
 }
 
+/// Keeps a node online, and its lease valid, while one of its links is down or its metadata is old.
+async fn lengthen_sessions() {
+    configure("broker.session.timeout.ms", 120_000).await;
+}
+
+/// Waits until the nodes have the newest metadata, except those whose metadata is held back.
 async fn until_applied() {
     let version = world().gateways().map(|it| it.metadata().version).max().unwrap();
-    until("all nodes have the metadata", || world().gateways().all(|it| it.metadata().version >= version)).await;
+    let is_held = |node| {
+        world()
+            .network
+            .lock()
+            .iter()
+            .any(|rule| rule.effect == Effect::Hold(Kind::RaftAppend) && rule.to.contains(&node))
+    };
+    let is_done = |it: &Gateway| it.metadata().version >= version || is_held(it.node_id());
+    until("all nodes have the metadata", || world().gateways().all(is_done)).await;
 }
 
 fn state() -> PartitionState {
-    world().metadata().topic(TOPIC).unwrap().partitions[0].clone()
-}
-
-fn partition_name() -> PartitionName {
-    PartitionName { topic: TOPIC.to_owned(), partition: FIRST }
+    partition(TOPIC)
 }
 
 async fn reassign(replicas: &[NodeId]) {
-    let moves = [NewMove { partition: partition_name(), replicas: replicas.to_vec() }];
-    spawn(A, |gateway| async move { gateway.reassign(&moves, None).await }).await.unwrap().unwrap();
+    reassign_topic(TOPIC, replicas, None).await;
+}
+
+/// Moves all of a topic's partitions. The throttle is in bytes per second.
+async fn reassign_topic(topic: &str, replicas: &[NodeId], throttle: Option<u64>) {
+    let move_of = |index| NewMove {
+        partition: PartitionName { partition: PartitionIndex::new(index), ..partition_name(topic) },
+        replicas: replicas.to_vec(),
+    };
+    let moves = Vec::from_iter((0..gateway_of(A).topic(topic).unwrap().partition_count()).map(move_of));
+    spawn(A, |gateway| async move { gateway.reassign(&moves, throttle).await }).await.unwrap().unwrap();
     until_applied().await;
 }
 
@@ -116,17 +141,66 @@ async fn elect(node: NodeId) {
 }
 
 async fn request_election(kind: RequestedElection, winner: NodeId) {
-    spawn(A, |gateway| async move { gateway.elect_leaders(kind, Some(&[partition_name()])).await.unwrap() });
+    spawn(A, |gateway| async move { gateway.elect_leaders(kind, Some(&[partition_name(TOPIC)])).await.unwrap() });
     while state().leader != Some(winner) {
         sleep(Duration::from_millis(5)).await;
     }
     until_applied().await;
 }
 
+fn disturb(from: NodeId, to: NodeId, effect: Effect) {
+    world().network.lock().push(Rule { from: [from].into(), to: [to].into(), effect, until: Duration::MAX });
+}
+
+/// Ends all faults of the connections that one node opens to another.
+fn restore(from: NodeId, to: NodeId) {
+    world().network.lock().retain(|rule| !(rule.from.contains(&from) && rule.to.contains(&to)));
+}
+
+/// Keeps new metadata from a node. The controller needs B or C for a majority.
+fn hold_metadata(node: NodeId) {
+    disturb(A, node, Effect::Hold(Kind::RaftAppend));
+    disturb(A, node, Effect::Hold(Kind::RaftSnapshot));
+}
+
+async fn release_metadata(node: NodeId) {
+    restore(A, node);
+    until_applied().await;
+}
+
+/// Stops a follower's replication from one leader, without breaking a connection.
+fn hold_replication(follower: NodeId, leader: NodeId) {
+    disturb(follower, leader, Effect::Hold(Kind::Replicate));
+}
+
+async fn until_files_are_held() {
+    until("the leader sends batches from its files", || HAS_HELD_FILES.load(Ordering::Relaxed)).await;
+}
+
+/// Gets a node fenced without its knowledge. The controller does not wait for the lease of a node that refuses
+/// connections, so the node keeps serving clients.
+async fn fence_unnoticed(node: NodeId) {
+    hold_metadata(node);
+    cut(A, node);
+    until_fenced(node).await;
+}
+
+/// Gets a node fenced that keeps running and voting for metadata changes, but cannot go online again.
+async fn fence_running(node: NodeId) {
+    disturb(node, A, Effect::Hold(Kind::Heartbeat));
+    disturb(node, A, Effect::Hold(Kind::Propose));
+    until_fenced(node).await;
+}
+
+async fn until_fenced(node: NodeId) {
+    until("the node is fenced", || world().metadata().online_since(node).is_none()).await;
+    until_applied().await;
+}
+
 /// Refuses and breaks the connections that one node opens to another. After some seconds, one of them is fenced.
 fn cut(from: NodeId, to: NodeId) {
-    let rule = |effect| Rule { from: [from].into(), to: [to].into(), effect, until: Duration::MAX };
-    world().network.lock().extend([Effect::Refuse, Effect::Break(1)].map(rule));
+    disturb(from, to, Effect::Refuse);
+    disturb(from, to, Effect::Break(1));
 }
 
 async fn cut_power(node: NodeId) {
@@ -141,6 +215,15 @@ async fn restart_until_online(node: NodeId) {
 
 fn disturb_disk(node: NodeId, plan: FaultPlan) {
     world().machine(node).disk().files.set_plan(plan);
+}
+
+fn remove_log(node: NodeId) {
+    world().machine(node).disk().files.remove_dir_all(format!("/data/{TOPIC}-0").as_ref()).unwrap();
+}
+
+/// Blocks all operations on a node's files for two seconds.
+fn stall_disk(node: NodeId) {
+    world().machine(node).disk().behaviour.lock().stalled_until = os::now() + Duration::from_secs(2);
 }
 
 fn stall_syncs(node: NodeId) {
@@ -161,7 +244,7 @@ fn submit_to(node: NodeId, topic: &'static str, value: &str, options: ProduceOpt
     let value = value.to_owned();
     spawn(node, |gateway| async move {
         let mut produce = gateway.produce(&*gateway.topic(topic)?, options)?;
-        produce.push(&new_record(None, Some(value.as_bytes())))?;
+        produce.push(&new_record(Some(b"key"), Some(value.as_bytes())))?;
         Ok(produce.submit()?.wait(LONG).await?.partitions.remove(0).receipt.unwrap())
     })
 }
@@ -187,30 +270,43 @@ async fn write_with_leader_ack(node: NodeId, value: &str) -> Result<u64, ErrorCo
     offset_of(submit_to(node, TOPIC, value, ProduceOptions { acks: Acks::Leader, ..options() })).await
 }
 
-async fn fetch(node: NodeId) -> Fetched {
+async fn fetch(node: NodeId, position: StartPosition, max_wait: Duration) -> Result<Fetched, ErrorCode> {
     let request = FetchRequest {
         isolation: Isolation::Committed,
-        position: StartPosition::Offset(0),
+        position,
         reset: OffsetReset::Error,
-        limits: FetchLimits { max_bytes: 100_000, min_bytes: 1, max_wait: LONG, max_offsets: None },
+        limits: FetchLimits { max_bytes: 100_000, min_bytes: 1, max_wait, max_offsets: None },
     };
     let fetch = |it: &'static Gateway| async move { it.fetch(&it.topic(TOPIC).unwrap(), FIRST, request).await };
-    spawn(node, fetch).await.unwrap().unwrap()
+    spawn(node, fetch).await.unwrap().map_err(|error| error.code())
+}
+
+/// Returns the committed values from an offset on, without waiting for any.
+async fn read(node: NodeId, offset: u64) -> Result<Vec<String>, ErrorCode> {
+    fetch(node, StartPosition::Offset(offset), Duration::ZERO).await.map(values_of)
+}
+
+fn values_of(fetched: Fetched) -> Vec<String> {
+    decode(&fetched.batches, fetched.start.get()).iter().map(value_of).collect()
 }
 
 fn value_of(record: &Record) -> String {
     String::from_utf8(record.value.as_deref().unwrap().to_vec()).unwrap()
 }
 
+/// The intact batches in the segment files of one of the topic's partitions.
+fn stored_batches(node: NodeId, partition: u32) -> Vec<StoredBatch> {
+    let paths = world().machine(node).disk().paths(&format!("{TOPIC}-{partition}"));
+    let segments = paths.iter().filter_map(|path| path.to_str()).filter(|path| path.ends_with(".log"));
+    let batches = segments.flat_map(|path| StoredBatches::new(read_file(node, path).into()).map_while(Result::ok));
+    batches.filter(|batch| batch.verify().is_ok()).collect()
+}
+
 /// The records in a node's segment files, each with its leader epoch.
 fn stored(node: NodeId) -> Vec<(i32, Record)> {
-    let disk = world().machine(node).disk();
     let mut records = Vec::new();
-    for path in disk.paths(&format!("{TOPIC}-0")).iter().filter(|path| path.extension().is_some_and(|it| it == "log")) {
-        let bytes = read_small(&disk.files, path).unwrap().unwrap();
-        for batch in StoredBatches::new(bytes.into()).map_while(Result::ok).filter(|it| it.verify().is_ok()) {
-            records.extend(decode(batch.bytes(), 0).into_iter().map(|record| (batch.header.leader_epoch, record)));
-        }
+    for batch in stored_batches(node, 0) {
+        records.extend(decode(batch.bytes(), 0).into_iter().map(|record| (batch.header.leader_epoch, record)));
     }
     records
 }

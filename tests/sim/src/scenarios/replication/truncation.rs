@@ -1,0 +1,137 @@
+//! Logs that diverge or lose records unless followers truncate by leader epoch, as in Kafka's KIP-279 and KAFKA-20961,
+//! and logs whose oldest records are deleted.
+
+use super::*;
+use crate::workloads::Workload;
+
+pub const ALL: &[Workload] = scenarios![
+    fast_failovers_do_not_leave_different_logs,
+    epochs_without_records_are_kept,
+    files_that_are_being_sent_get_no_other_records,
+    compacted_and_trimmed_logs_are_copied,
+    a_trim_waits_for_the_followers,
+];
+
+/// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one
+/// lacks. With more changes, the follower needs several rounds to find the last common one. The elections are unclean,
+/// because a new leader otherwise accepts no append before its follower has truncated.
+async fn fast_failovers_do_not_leave_different_logs() {
+    lengthen_sessions().await;
+    for changes in 2..6 {
+        start(&[B, D], &[ALONE]).await;
+        assert_eq!(write(B, "m1").await, Ok(0));
+        cut(B, D);
+        cut(D, B);
+
+        let mut logs = [vec!["m1".to_owned()], vec!["m1".to_owned()]];
+        for epoch in 0..=changes {
+            let [leader, other] = if epoch % 2 == 0 { [B, D] } else { [D, B] };
+            if epoch > 0 {
+                kill_until_fenced(other).await;
+                request_election(RequestedElection::Unclean, leader).await;
+                restart_until_online(other).await;
+            }
+            for record in 0..=epoch % 3 {
+                let value = format!("{epoch}.{record}");
+                assert_eq!(write_with_leader_ack(leader, &value).await, Ok(logs[epoch % 2].len() as u64));
+                logs[epoch % 2].push(value);
+            }
+        }
+        assert_eq!(converged().await, logs[changes % 2], "{changes} changes");
+        finish_case().await;
+    }
+}
+
+/// A follower whose last epoch has no records, and one without any epoch, find their place without a further write.
+async fn epochs_without_records_are_kept() {
+    start(&[B, C, D], &[]).await;
+    assert_eq!(write(B, "m1").await, Ok(0));
+    for leader in [C, D, B, C] {
+        elect(leader).await;
+        assert_eq!(converged().await, ["m1"]);
+    }
+
+    kill_until_fenced(D).await;
+    remove_log(D);
+    restart(D);
+    assert_eq!(converged().await, ["m1"]);
+
+    elect(D).await;
+    assert_eq!(write(B, "m2").await, Ok(1));
+    assert_eq!(converged().await, ["m1", "m2"]);
+}
+
+/// Files are read while they are sent. A leader is replaced in between, and copies another record of the same size to
+/// the same offset.
+async fn files_that_are_being_sent_get_no_other_records() {
+    let [old, new] = ["old", "new"].map(|word| word.repeat(20_000));
+    start(&[B, C, D], &[]).await;
+    lengthen_sessions().await;
+    assert_eq!(write(B, "m1").await, Ok(0));
+    cut(C, B);
+    assert_eq!(write_with_leader_ack(B, "a").await, Ok(1));
+    until_stored(D, "a").await;
+
+    disturb(D, B, Effect::HoldFiles);
+    assert_eq!(write_with_leader_ack(B, &old).await, Ok(2));
+    until_files_are_held().await;
+
+    hold_metadata(D);
+    elect(C).await;
+    configure("replica.lag.time.max.ms", 1_000).await;
+    assert_eq!([write_with_leader_ack(C, "b").await, write_with_leader_ack(C, &new).await], [Ok(1), Ok(2)]);
+    until("B has the log of C", || stored(B) == stored(C)).await;
+
+    restore(D, B);
+    sleep(A_WHILE).await;
+    assert!(stored(D).iter().all(|(_, record)| value_of(record) != new), "D has records of two leaders");
+    assert!(converged().await == ["m1", "b", &new]);
+}
+
+/// A node without a log copies one that has been trimmed and compacted, and can lead it.
+async fn compacted_and_trimmed_logs_are_copied() {
+    start(&[B, A], &[("cleanup.policy", "compact,delete"), ("min.cleanable.dirty.ratio", "0")]).await;
+    for offset in 0..20 {
+        assert_eq!(write(B, &format!("{offset:060000}")).await, Ok(offset));
+    }
+    assert_eq!(trim(3).await.unwrap(), 3);
+    until("B has compacted its first segment", || stored_batches(B, 0).len() < 10).await;
+
+    reassign(&[B, A, C]).await;
+    until("C is in sync", || state().in_sync.len() == 3).await;
+    assert!(stored(C) == stored(B));
+
+    elect(C).await;
+    assert_eq!(write(C, "next").await, Ok(20));
+    assert_eq!(read(C, 2).await, Err(ErrorCode::OffsetOutOfRange));
+}
+
+/// A trim returns when the followers have deleted the records too, so no later leader brings them back.
+async fn a_trim_waits_for_the_followers() {
+    start(&[B, C], &[]).await;
+    lengthen_sessions().await;
+    assert_eq!([write(B, "m1").await, write(B, "m2").await], [Ok(0), Ok(1)]);
+    assert_eq!(trim(1).await.unwrap(), 1);
+    assert!(starts_at(C, 1));
+
+    cut(C, B);
+    let pending = trim(2);
+    until("B has trimmed", || starts_at(B, 2)).await;
+    assert!(!pending.is_finished());
+
+    elect(C).await;
+    assert_eq!(pending.await.unwrap(), 2);
+    assert!(starts_at(C, 2));
+    heal();
+}
+
+/// Starts a trim on B, which returns the new log start offset.
+fn trim(before: u64) -> JoinHandle<u64> {
+    spawn(B, |gateway| async move { gateway.trim(&gateway.topic(TOPIC).unwrap(), FIRST, before).await.unwrap().get() })
+}
+
+/// Whether a node has saved this log start offset.
+fn starts_at(node: NodeId, offset: u64) -> bool {
+    let checkpoint = String::from_utf8(read_file(node, "/data/log-start-offset-checkpoint")).unwrap();
+    checkpoint.lines().any(|line| line == format!("{TOPIC} 0 {offset}"))
+}
