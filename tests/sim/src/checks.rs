@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,7 +31,6 @@ pub fn may_lose_records(topic: &Topic) -> bool {
 
 /// Checks during the whole run that all nodes go through the same metadata, and that it changes only in valid ways.
 pub async fn watch_metadata() {
-    let mut history = BTreeMap::<u64, Arc<MetadataImage>>::new();
     let mut versions = BTreeMap::new();
     loop {
         sleep(Duration::from_millis(25)).await;
@@ -44,6 +42,7 @@ pub async fn watch_metadata() {
                 continue;
             }
 
+            let mut history = world().history.lock();
             if let Some((_, before)) = history.last_key_value().filter(|(newest, _)| **newest < version) {
                 check_change(version, before, &published.image);
             }

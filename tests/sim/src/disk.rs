@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
 use std::ops::{Bound, Range};
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use std::thread::sleep;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_storage::Error;
-use tidegate_storage::io::{Crash, DirEntry, DiskSpace, Failure, FaultPlan, Faulty, File, FileSystem, Io, Lock};
+use tidegate_storage::io::{
+    Crash, DirEntry, DiskSpace, Failure, FaultPlan, Faulty, File, FileSystem, Io, Lock, read_small,
+};
 use tidegate_storage::kv::{KvChange, KvEngine, SyncMode, Visitor, WriteBatch};
 use tokio::sync::Notify;
 
@@ -32,6 +34,31 @@ pub struct Disk {
     /// Notified before a file is created, renamed, shortened or removed.
     pub restructured: Arc<Notify>,
     metadata: Arc<Mutex<Metadata>>,
+    error_rules: Arc<Mutex<Vec<Weak<ErrorRule>>>>,
+}
+
+/// A kind of operation on a file or a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// Opens, reads or lists.
+    Read,
+    Create,
+    /// Writes or changes the length.
+    Write,
+    Sync,
+    Rename,
+    Remove,
+    SetModified,
+    MeasureSpace,
+}
+
+/// Returns the error with which an operation on a path fails, if any.
+type ErrorRule = dyn Fn(Access, &Path) -> Option<ErrorKind> + Send + Sync;
+
+/// Operations fail until this is dropped, also after a restart.
+#[must_use]
+pub struct FileErrors {
+    _rule: Arc<ErrorRule>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -91,6 +118,7 @@ impl Disk {
             behaviour: Arc::new(behaviour.into()),
             restructured: Arc::default(),
             metadata: Arc::default(),
+            error_rules: Arc::default(),
         }
     }
 
@@ -111,6 +139,35 @@ impl Disk {
         behaviour.restructure = Duration::from_micros(100);
     }
 
+    /// Fails one kind of operation on the files whose paths end in `suffix`, and within such directories. A failed
+    /// operation has no effect.
+    pub fn fail(&self, failing: Access, suffix: &str, kind: ErrorKind) -> FileErrors {
+        let suffix = suffix.to_owned();
+        self.fail_when(move |access, path| {
+            // A file that is replaced atomically is written under a temporary name.
+            let path = path.to_str()?;
+            let path = if access == Access::Remove { path } else { path.trim_end_matches(".tmp") };
+            (access == failing && (path.ends_with(&suffix) || path.contains(&format!("{suffix}/")))).then_some(kind)
+        })
+    }
+
+    pub fn fail_when(&self, rule: impl Fn(Access, &Path) -> Option<ErrorKind> + Send + Sync + 'static) -> FileErrors {
+        let rule: Arc<ErrorRule> = Arc::new(rule);
+        self.error_rules.lock().push(Arc::downgrade(&rule));
+        FileErrors { _rule: rule }
+    }
+
+    fn check(&self, access: Access, path: &Path) -> Result<()> {
+        let rules = Vec::from_iter(self.error_rules.lock().iter().filter_map(Weak::upgrade));
+        rules.iter().find_map(|rule| rule(access, path)).map_or(Ok(()), |kind| Err(kind.into()))
+    }
+
+    /// Changes the last digit of a text file, which in a checkpoint belongs to the checksum.
+    pub fn damage_last_digit(&self, path: &Path) -> Option<()> {
+        let bytes = read_small(&self.files, path).ok()??;
+        self.files.flip_bit(path, bytes.iter().rposition(u8::is_ascii_digit)? as u64, 0).ok()
+    }
+
     pub fn fail_metadata_write_after(&self, successful_writes: Option<u64>) {
         self.metadata.lock().writes_until_failure = successful_writes;
     }
@@ -120,7 +177,7 @@ impl Disk {
     }
 
     /// The paths of a directory's files, sorted by name.
-    pub fn paths(&self, directory: &str) -> Vec<std::path::PathBuf> {
+    pub fn paths(&self, directory: &str) -> Vec<PathBuf> {
         let directory = Path::new(DATA_DIRECTORY).join(directory);
         let entries = self.files.list(&directory).unwrap_or_default();
         let mut paths = Vec::from_iter(entries.iter().map(|entry| directory.join(&entry.name)));
@@ -160,8 +217,8 @@ impl Disk {
         self.wait(false, |behaviour| behaviour.restructure);
     }
 
-    fn wrap(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(SlowFile { disk: self.clone(), file })
+    fn wrap(&self, path: &Path, file: Arc<dyn File>) -> Arc<dyn File> {
+        Arc::new(SlowFile { disk: self.clone(), path: path.to_owned(), file })
     }
 }
 
@@ -232,6 +289,8 @@ impl FileSystem for Disk {
 #[derive(Debug)]
 struct SlowFile {
     disk: Disk,
+    /// The path under which the file was opened.
+    path: PathBuf,
     file: Arc<dyn File>,
 }
 
@@ -241,16 +300,19 @@ impl Io for Disk {
             sleep(Duration::from_secs(9));
         }
         self.wait_to_restructure();
+        self.check(Access::Create, path)?;
         self.files.create_dir_all(path)
     }
 
     fn list(&self, path: &Path) -> Result<Vec<DirEntry>> {
         self.wait_for_cache();
+        self.check(Access::Read, path)?;
         self.files.list(path)
     }
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
         self.wait_for_sync();
+        self.check(Access::Sync, path)?;
         self.files.sync_dir(path)
     }
 
@@ -260,7 +322,8 @@ impl Io for Disk {
 
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
         self.wait_to_restructure();
-        Ok(self.wrap(self.files.create(path)?))
+        self.check(Access::Create, path)?;
+        Ok(self.wrap(path, self.files.create(path)?))
     }
 
     fn length(&self, path: &Path) -> Result<u64> {
@@ -273,7 +336,8 @@ impl Io for Disk {
 
     fn open(&self, path: &Path) -> Result<Arc<dyn File>> {
         self.wait_for_cache();
-        Ok(self.wrap(self.files.open(path)?))
+        self.check(Access::Read, path)?;
+        Ok(self.wrap(path, self.files.open(path)?))
     }
 
     fn mode(&self, path: &Path) -> Result<u32> {
@@ -282,20 +346,24 @@ impl Io for Disk {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         self.wait_to_restructure();
+        self.check(Access::Rename, from)?;
         self.files.rename(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
         self.wait_to_restructure();
+        self.check(Access::Remove, path)?;
         self.files.remove_file(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> Result<()> {
         self.wait_to_restructure();
+        self.check(Access::Remove, path)?;
         self.files.remove_dir_all(path)
     }
 
     fn room(&self, path: &Path) -> Result<DiskSpace> {
+        self.check(Access::MeasureSpace, path)?;
         self.files.room(path)
     }
 
@@ -311,25 +379,30 @@ impl Io for Disk {
 impl File for SlowFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> Result<usize> {
         self.disk.wait_for_cache();
+        self.disk.check(Access::Read, &self.path)?;
         self.file.read_at(buf, position)
     }
 
     fn try_read_at(&self, buf: &mut [u8], position: u64) -> Result<Option<usize>> {
+        self.disk.check(Access::Read, &self.path)?;
         if random::one_in(16) { Ok(None) } else { self.file.try_read_at(buf, position) }
     }
 
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> Result<()> {
         self.disk.wait_for_cache();
+        self.disk.check(Access::Write, &self.path)?;
         self.file.write_all_at(parts, position)
     }
 
     fn sync_data(&self) -> Result<()> {
         self.disk.wait_for_sync();
+        self.disk.check(Access::Sync, &self.path)?;
         self.file.sync_data()
     }
 
     fn set_len(&self, bytes: u64) -> Result<()> {
         self.disk.wait_to_restructure();
+        self.disk.check(Access::Write, &self.path)?;
         self.file.set_len(bytes)
     }
 
@@ -338,6 +411,7 @@ impl File for SlowFile {
     }
 
     fn set_modified(&self, millis: i64) -> Result<()> {
+        self.disk.check(Access::SetModified, &self.path)?;
         self.file.set_modified(millis)
     }
 }

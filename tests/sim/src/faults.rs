@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -11,7 +12,7 @@ use tidegate_types::NodeId;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
-use crate::disk::Disk;
+use crate::disk::{Access, DATA_DIRECTORY, Disk};
 use crate::network::{Effect, Rule};
 use crate::node::{MIN_FREE_BYTES, Machine};
 use crate::random::{self, pick};
@@ -49,8 +50,12 @@ pub enum FaultKind {
     DiskErrors,
     /// Operations of all kinds fail at random.
     FlakyDisk,
+    /// One kind of operation fails on one kind of file, and the node may restart meanwhile.
+    FileErrors,
     MetadataStoreError,
     FlippedBit,
+    /// The node restarts with a wrong checksum in one of the checkpoints that it can do without.
+    DamagedCheckpoint,
     LostFiles,
     OlderCopy,
     EmptyDisk,
@@ -58,20 +63,53 @@ pub enum FaultKind {
 
 use FaultKind::*;
 
+/// The files that [`FileErrors`] affects, and the operations that may fail. `.idempotency` and `.txnindex` files can
+/// always be written, and so can `sync-failed`, because a crash after such a failure is documented to lose state.
+const FAILING_FILES: &[(&str, &[Access])] = {
+    use Access::*;
+    const ALL: &[Access] = &[Read, Create, Write, Sync, Rename];
+    &[
+        (".log", &[Read, Create, Write, Sync, Remove, SetModified]),
+        (".log.cleaned", &[Create, Write, Sync, Rename]),
+        (".log.swap", &[Rename]),
+        (".index", &[Read, Create, Remove]),
+        (".snapshot", &[Read, Create, Remove]),
+        (".idempotency", &[Read, Remove]),
+        (".txnindex", &[Read]),
+        ("segment-checkpoint", ALL),
+        ("leader-epoch-checkpoint", ALL),
+        ("truncation-checkpoint", &[Create, Remove]),
+        ("partition.metadata", &[Read, Create]),
+        ("recovery-point-offset-checkpoint", ALL),
+        ("replication-offset-checkpoint", ALL),
+        ("log-start-offset-checkpoint", ALL),
+        ("cleaner-offset-checkpoint", ALL),
+        (".kafka_cleanshutdown", &[Create]),
+        ("boot-id", &[Read, Create]),
+        ("journal", ALL),
+        ("journal/checkpoint", ALL),
+        // The directory of each topic's first partition, and the directories that are about to be removed.
+        ("-0", &[Read, Create, Sync, Rename]),
+        ("-delete", &[Remove]),
+        ("-damaged", &[Remove]),
+        (DATA_DIRECTORY, &[MeasureSpace, SetModified]),
+    ]
+};
+
 impl FaultKind {
     #[rustfmt::skip] // A list.
     pub const ALL: &[Self] = &[
         Kill, CrashLoop, Stop, Pause, PowerCut, PowerCutEverywhere, ClockJump,
         Isolate, DropInbound, DropOutbound, CutLink, Split, Refuse, SlowNetwork, SlowMetadata, BrokenConnections,
         Duplicates,
-        SlowDisk, StalledDisk, FullDisk, DiskErrors, FlakyDisk, MetadataStoreError,
-        FlippedBit, LostFiles, OlderCopy, EmptyDisk,
+        SlowDisk, StalledDisk, FullDisk, DiskErrors, FlakyDisk, FileErrors, MetadataStoreError,
+        FlippedBit, DamagedCheckpoint, LostFiles, OlderCopy, EmptyDisk,
     ];
 
     pub fn applies(self, nodes: u64, is_one_at_a_time: bool) -> bool {
         match self {
             Kill | Stop | Pause | PowerCut | StalledDisk | FullDisk | MetadataStoreError => true,
-            SlowDisk | DiskErrors | FlakyDisk | CrashLoop => !is_one_at_a_time,
+            SlowDisk | DiskErrors | FlakyDisk | FileErrors | CrashLoop => !is_one_at_a_time,
             PowerCutEverywhere | Split | Refuse | SlowNetwork | SlowMetadata | BrokenConnections => {
                 nodes > 1 && !is_one_at_a_time
             }
@@ -80,11 +118,11 @@ impl FaultKind {
     }
 
     pub fn loses_unsynced_writes(self) -> bool {
-        matches!(self, PowerCut | CrashLoop | DiskErrors | FlakyDisk)
+        matches!(self, PowerCut | CrashLoop | DiskErrors | FlakyDisk | FileErrors)
     }
 
     pub fn destroys_data(self) -> bool {
-        matches!(self, FlippedBit | LostFiles | OlderCopy | EmptyDisk | Cascade)
+        matches!(self, FlippedBit | DamagedCheckpoint | LostFiles | OlderCopy | EmptyDisk | Cascade)
     }
 }
 
@@ -227,6 +265,13 @@ impl Fault {
                     machine.state.lock().disk = if self.kind == OlderCopy { copy } else { Disk::empty() };
                 }
             }
+            FileErrors => self.fail_files(machine).await,
+            DamagedCheckpoint => {
+                let name = pick(&["replication-offset-checkpoint", "cleaner-offset-checkpoint"]);
+                info!("damaging {name}");
+                machine.crash(Crash::Kill, self.duration);
+                machine.disk().damage_last_digit(&Path::new(DATA_DIRECTORY).join(name));
+            }
             FlippedBit | LostFiles => _ = self.damage_replica(machine),
             SlowDisk | StalledDisk | FullDisk | DiskErrors | FlakyDisk | MetadataStoreError => {
                 self.disturb_disk(machine).await
@@ -308,12 +353,30 @@ impl Fault {
         machine.disk().fail_metadata_write_after(None);
     }
 
+    async fn fail_files(&self, machine: &Machine) {
+        let (suffix, accesses) = pick(FAILING_FILES);
+        let access = pick(accesses);
+        let needs_space = matches!(access, Access::Create | Access::Write);
+        let kind = if needs_space && random::one_in(2) { ErrorKind::StorageFull } else { ErrorKind::Other };
+        info!("{access:?} fails with {kind:?} on paths that end in {suffix}");
+        let _errors = machine.disk().fail(access, suffix, kind);
+        sleep(self.duration / 2).await;
+
+        // Many files are used only when the node stops or starts.
+        match random::number(..4) {
+            0 => machine.crash(Crash::Kill, Duration::ZERO),
+            1 => machine.process().into_iter().for_each(|process| process.terminate.cancel()),
+            _ => {}
+        }
+        sleep(self.duration / 2).await;
+    }
+
     /// Damages a file of a partition that has other replicas.
     fn damage_replica(&self, machine: &Machine) -> Option<()> {
         let image = world().metadata();
         let replicated = image.partitions().filter(|(topic, ..)| !checks::may_lose_records(topic));
         let paths = replicated.flat_map(|(topic, index, _)| machine.disk().paths(&format!("{}-{index}", topic.name)));
-        let length = |path: &std::path::Path| machine.disk().files.length(path).unwrap_or(0);
+        let length = |path: &Path| machine.disk().files.length(path).unwrap_or(0);
         let path = random::shuffled(paths).into_iter().find(|path| length(path) > 0)?;
 
         if self.kind == FlippedBit {

@@ -15,7 +15,7 @@ use tidegate_storage::Store;
 use tidegate_storage::io::Crash;
 use tidegate_storage::kv::KvStore;
 use tidegate_types::time::SystemClock;
-use tidegate_types::{ClusterId, NodeId};
+use tidegate_types::{Clock, ClusterId, NodeId, Timestamp};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -30,6 +30,26 @@ use crate::world::world;
 
 pub const MIN_FREE_BYTES: u64 = 1 << 20;
 
+/// Nothing expires by age in a process's first ten minutes, which few runs outlast. A machine's first process therefore
+/// starts as if it had been idle for that long.
+const FIRST_UPTIME: Duration = Duration::from_mins(10);
+
+#[derive(Debug)]
+struct ProcessClock {
+    system: SystemClock,
+    initial_uptime: Duration,
+}
+
+impl Clock for ProcessClock {
+    fn wall(&self) -> Timestamp {
+        self.system.wall()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.initial_uptime + self.system.monotonic()
+    }
+}
+
 pub struct Machine {
     pub id: NodeId,
     pub state: Mutex<MachineState>,
@@ -40,8 +60,9 @@ pub struct MachineState {
     pub clock: MachineClock,
     /// The supervisor starts no process before this time.
     pub down_until: Duration,
-    /// Changes the plan's configuration for the next processes on this machine.
+    /// Changes the plan's configuration when a process starts. Only scenarios set this.
     pub configure: fn(&mut BrokerConfig),
+    next_uptime: Duration,
     has_power: bool,
     process: Option<&'static Process>,
 }
@@ -66,8 +87,15 @@ impl Machine {
     pub fn new(id: NodeId, down_until: Duration) -> Self {
         let clock =
             MachineClock { drift_ppm: random::pick(&[0, 50, 500]), wall_offset_ms: random::number(..50) as i64 };
-        let state =
-            MachineState { disk: Disk::empty(), clock, down_until, configure: |_| {}, has_power: true, process: None };
+        let state = MachineState {
+            disk: Disk::empty(),
+            clock,
+            down_until,
+            configure: |_| {},
+            next_uptime: FIRST_UPTIME,
+            has_power: true,
+            process: None,
+        };
         Self { id, state: Mutex::new(state) }
     }
 
@@ -131,10 +159,14 @@ impl Machine {
         state.process = Some(process);
         state.has_power = true;
 
+        let initial_uptime = std::mem::take(&mut state.next_uptime);
+        let mut config = world().plan.broker_config(self.id);
+        (state.configure)(&mut config);
+
         process.pid.spawn(move || {
             let runtime = Builder::new_current_thread().enable_time().build().unwrap();
             process.runtime.get_or_init(|| runtime.handle().clone());
-            let result = runtime.block_on(Box::pin(process.run(self.id, self.disk())));
+            let result = runtime.block_on(Box::pin(process.run(config, self.disk(), initial_uptime)));
 
             // The remaining tasks keep running for long enough that the scheduler detects a busy loop.
             info!("the process exits: {result:?}");
@@ -153,12 +185,18 @@ impl Process {
         self.runtime.get().expect("the process has started")
     }
 
-    async fn run(&self, id: NodeId, disk: Disk) -> Result<(), Box<dyn std::error::Error>> {
+    async fn run(
+        &self,
+        config: BrokerConfig,
+        disk: Disk,
+        initial_uptime: Duration,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let id = config.node_id;
         let plan = &world().plan;
         let store = Store::open(Arc::new(disk.clone()), Path::new(DATA_DIRECTORY), id, Uuid::new_v4())?;
         let store = Arc::new(store.keeping_free(MIN_FREE_BYTES));
         let kv = KvStore::with_engine(Box::new(disk.clone()), &store.metadata_path(), id, Uuid::new_v4())?;
-        let clock = Arc::new(SteadyClock::new(Arc::new(SystemClock::new())));
+        let clock = Arc::new(SteadyClock::new(Arc::new(ProcessClock { system: SystemClock::new(), initial_uptime })));
         let transport = WatchedTransport::new(Arc::new(Network(id)));
 
         let cluster_id = ClusterId::new(Uuid::new_v4());
@@ -198,8 +236,6 @@ impl Process {
                 controller.status().wait_for(|status| *status == MemberStatus::Member).await.unwrap();
             }
             let controller = controller.clone().map(|controller| controller as _);
-            let mut config = plan.broker_config(id);
-            (world().machine(id).state.lock().configure)(&mut config);
             let parts = BrokerParts { config, store, quorum: quorum.clone(), controller, peers: transport, clock };
             Broker::start(parts).await
         };

@@ -24,7 +24,7 @@ struct Trace {
     hash: u64,
     /// The file and line of each log statement that has run.
     reached: BTreeSet<(&'static str, u32)>,
-    /// The messages at level info and above.
+    /// The nodes' messages since the last call of [`forget_messages`].
     messages: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ impl Subscriber for Collector {
         (trace.hash, &text).hash(&mut hasher);
         trace.hash = hasher.finish();
         trace.reached.extend(metadata.file().zip(metadata.line()));
-        trace.messages.extend((*metadata.level() <= Level::INFO).then_some(text));
+        trace.messages.extend(metadata.target().starts_with("tidegate").then_some(text));
         drop(trace);
 
         if *metadata.level() <= Level::INFO && metadata.target().starts_with("tidegate") {
@@ -91,9 +91,17 @@ pub fn start(seed: u64, printed: LevelFilter) {
     }));
 }
 
-/// How many messages at level info and above have contained these words so far.
-pub fn times_logged(words: &str) -> usize {
-    TRACE.lock().messages.iter().filter(|message| message.contains(words)).count()
+pub fn forget_messages() {
+    TRACE.lock().messages.clear();
+}
+
+/// How many of the nodes' messages since the last call of [`forget_messages`] contain the text.
+pub fn times_logged(text: &str) -> usize {
+    TRACE.lock().messages.iter().filter(|message| message.contains(text)).count()
+}
+
+pub fn has_logged(text: &str) -> bool {
+    times_logged(text) > 0
 }
 
 /// Prints the lines that the runner reads, and ends the process.

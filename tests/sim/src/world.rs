@@ -21,6 +21,8 @@ pub struct World {
     /// The machine of node `n` is at index `n - 1`. The last machine is a spare that the operator may add.
     pub machines: Vec<Machine>,
     pub network: Mutex<Vec<Rule>>,
+    /// The metadata of each version that a node has published.
+    pub history: Mutex<BTreeMap<u64, Arc<MetadataImage>>>,
     /// Cancelled when the last fault has ended.
     pub healed: CancellationToken,
     /// Cancelled when the workloads should finish their work and verify the results.
@@ -42,6 +44,7 @@ impl World {
             plan,
             machines,
             network: Mutex::default(),
+            history: Mutex::default(),
             healed: CancellationToken::new(),
             finishing: CancellationToken::new(),
             last_errors: Mutex::default(),

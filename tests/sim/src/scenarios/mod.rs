@@ -13,6 +13,7 @@ mod health;
 mod leader_epochs;
 mod membership;
 mod moves;
+mod rare_branches;
 mod regressions;
 mod replication;
 mod stale_voters;
@@ -31,6 +32,11 @@ const ALL: &[&[Workload]] = &[
     moves::ALL,
     tombstones::ALL,
     leader_epochs::ALL,
+    rare_branches::damaged_files::ALL,
+    rare_branches::expiry::ALL,
+    rare_branches::log_errors::ALL,
+    rare_branches::node_errors::ALL,
+    rare_branches::quorum::ALL,
     regressions::ALL,
     replication::failures::ALL,
     replication::forwarding::ALL,
@@ -39,6 +45,10 @@ const ALL: &[&[Workload]] = &[
     replication::transactions::ALL,
     replication::truncation::ALL,
 ];
+
+pub fn count() -> u64 {
+    ALL.concat().len() as u64
+}
 
 /// The scenarios that `SCENARIO` names.
 pub fn selected() -> Option<Vec<Workload>> {
