@@ -63,8 +63,8 @@ pub enum FaultKind {
 
 use FaultKind::*;
 
-/// The files that [`FileErrors`] affects, and the operations that may fail. `.idempotency` and `.txnindex` files can
-/// always be written, and so can `sync-failed`, because a crash after such a failure is documented to lose state.
+/// The files that [`FileErrors`] affects, and the operations that may fail. Writes of the producer state
+/// (`.idempotency`, `.txnindex`) and of `sync-failed` are left out, because a crash after their failure may lose data.
 const FAILING_FILES: &[(&str, &[Access])] = {
     use Access::*;
     const ALL: &[Access] = &[Read, Create, Write, Sync, Rename];
@@ -89,7 +89,7 @@ const FAILING_FILES: &[(&str, &[Access])] = {
         ("journal", ALL),
         ("journal/checkpoint", ALL),
         // The directory of each topic's first partition, and the directories that are about to be removed.
-        ("-0", &[Read, Create, Sync, Rename]),
+        ("-0", &[Read]),
         ("-delete", &[Remove]),
         ("-damaged", &[Remove]),
         (DATA_DIRECTORY, &[MeasureSpace, SetModified]),

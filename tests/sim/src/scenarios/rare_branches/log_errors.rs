@@ -15,7 +15,7 @@ use crate::network::{Effect, Rule};
 use crate::scenarios::steps::{A, B, C, until};
 use crate::workloads::Workload;
 use crate::world::world;
-use crate::{os, trace};
+use crate::{os, random, trace};
 
 pub const ALL: &[Workload] = scenarios![
     a_log_works_without_the_files_that_it_can_rebuild,
@@ -235,7 +235,7 @@ async fn a_queue_reports_an_unreadable_log_and_then_continues() {
 async fn a_transaction_ends_only_when_its_partition_is_back() {
     let mut log = Log::filled("guarded", &[]).await;
     let (name, coordinator) = loop {
-        let name: &str = crate::random::number(..).to_string().leak();
+        let name: &str = random::number(..).to_string().leak();
         let find = |gateway: &'static Gateway| async move {
             Ok(gateway.find_coordinator(Resource::transactional_id(name)).await?)
         };

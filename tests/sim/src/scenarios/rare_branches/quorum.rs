@@ -83,19 +83,22 @@ async fn a_node_whose_store_fails_while_it_is_fenced_restarts() {
     log.verify_recovery().await;
 }
 
-/// C is not in sync, so the partition has no leader while B is down.
+/// C is not in sync, so the partition has no leader while the spare node is down. The other voters commit C's report.
 async fn a_node_whose_store_fails_while_it_reports_a_log_restarts() {
-    let mut log = Log::create("reported", &[B, C], &[("min.insync.replicas", "1")]).await;
+    const SPARE: NodeId = NodeId::new(4);
+    start(SPARE).await;
+    until_healthy().await;
+    let mut log = Log::create("reported", &[SPARE, C], &[("min.insync.replicas", "1")]).await;
     log.write().await;
     let errors = fail(Access::Write, "reported-0");
     log.write().await;
 
-    kill(B);
+    kill(SPARE);
     let gateway = world().machine(C).gateway().unwrap();
     fail_store_when(C, || gateway.topic("reported").unwrap().partitions[0].leader.is_none()).await;
     until_logged(&["stopped reporting log ends"]).await;
     drop(errors);
-    start(B).await;
+    start(SPARE).await;
     log.verify_recovery().await;
 }
 
