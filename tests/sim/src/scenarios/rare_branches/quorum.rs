@@ -59,6 +59,7 @@ async fn a_node_keeps_the_metadata_that_a_majority_has_lost() {
 }
 
 /// As soon as the condition holds, fails each write to a node's metadata store, until the node's process ends.
+/// The node sometimes stops a task before that task sees the failure, so callers repeat this until the task logs it.
 async fn fail_store_when(node: NodeId, condition: impl Fn() -> bool) {
     // A change of the metadata must take longer than this loop needs to notice the condition.
     world().in_service().for_each(|machine| machine.disk().behaviour.lock().sync = Duration::from_millis(20));
@@ -77,10 +78,12 @@ async fn fail_store_when(node: NodeId, condition: impl Fn() -> bool) {
 
 async fn a_node_whose_store_fails_while_it_is_fenced_restarts() {
     let mut log = Log::filled("fenced", &[]).await;
-    world().machine(C).process().unwrap().pid.pause(Duration::from_secs(5));
-    fail_store_when(C, || trace::has_logged("asking to go online again")).await;
-    until_logged(&["failed to go online again"]).await;
-    log.verify_recovery().await;
+    while !trace::has_logged("failed to go online again") {
+        trace::keep_messages();
+        world().machine(C).process().unwrap().pid.pause(Duration::from_secs(5));
+        fail_store_when(C, || trace::has_logged("asking to go online again")).await;
+        log.verify_recovery().await;
+    }
 }
 
 /// C is not in sync, so the partition has no leader while the spare node is down. The other voters commit C's report.
@@ -90,16 +93,19 @@ async fn a_node_whose_store_fails_while_it_reports_a_log_restarts() {
     until_healthy().await;
     let mut log = Log::create("reported", &[SPARE, C], &[("min.insync.replicas", "1")]).await;
     log.write().await;
-    let errors = fail(Access::Write, "reported-0");
-    log.write().await;
 
-    kill(SPARE);
-    let gateway = world().machine(C).gateway().unwrap();
-    fail_store_when(C, || gateway.topic("reported").unwrap().partitions[0].leader.is_none()).await;
-    until_logged(&["stopped reporting log ends"]).await;
-    drop(errors);
-    start(SPARE).await;
-    log.verify_recovery().await;
+    while !trace::has_logged("stopped reporting log ends") {
+        let errors = fail(Access::Write, "reported-0");
+        log.write().await;
+
+        kill(SPARE);
+        let gateway = world().machine(C).gateway().unwrap();
+        fail_store_when(C, || gateway.topic("reported").unwrap().partitions[0].leader.is_none()).await;
+
+        drop(errors);
+        start(SPARE).await;
+        log.verify_recovery().await;
+    }
 }
 
 /// The controller's store fails when the controller starts to reduce the voters to one.
@@ -110,7 +116,6 @@ async fn the_next_controller_completes_a_change_of_the_voters() {
     };
     let mut log = Log::filled("resized", &[]).await;
 
-    // The controller may also notice first that it has lost its role, and then logs no error.
     while !trace::has_logged("the members of the quorum were not changed") {
         let controller = world().gateways().find_map(|it| it.describe_cluster().controller).unwrap();
         let gateway = world().machine(controller).gateway().unwrap();
