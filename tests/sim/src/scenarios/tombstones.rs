@@ -7,7 +7,7 @@ use tidegate_types::PartitionIndex;
 use tokio::time::sleep;
 
 use super::damage::*;
-use super::steps::{A, B, C, TOPIC, retry_on, set_topic_config};
+use super::steps::*;
 use crate::client::retry;
 use crate::trace::times_logged;
 use crate::workloads::Workload;

@@ -212,8 +212,9 @@ impl InSync {
 
     /// Decides which followers leave or join the in-sync replicas, and returns when the next check is due.
     ///
-    /// A follower leaves if its log start or end offset lags the leader's by more than `replica.lag.time.max.ms`. A
-    /// follower with a full disk leaves immediately if `min.insync.replicas` is met without it.
+    /// A follower leaves if its log start or end offset lags the leader's by more than `replica.lag.time.max.ms`, or
+    /// if appends have waited that long for its first report. A follower with a full disk leaves immediately if
+    /// `min.insync.replicas` is met without it.
     ///
     /// A follower joins if it is online, has all acknowledged records, and has disk space. If it was removed for
     /// lagging, it must also have made progress since.
@@ -241,7 +242,10 @@ impl InSync {
         let mut have_epoch_start = true;
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
-            let lacks = |behind: &CatchUpTarget| follower.log_start < behind.log_start || end < behind.log_end;
+            let delays_appends = self.is_unconfirmed && own.has_appends && follower.reported.is_none();
+            let lacks = |behind: &CatchUpTarget| {
+                delays_appends || follower.log_start < behind.log_start || end < behind.log_end
+            };
             let present = CatchUpTarget { log_start: self.log_start, log_end: own.log_end, since: now };
             let behind = follower.behind.filter(lacks).or(Some(present).filter(lacks));
             follower.behind = behind.filter(|_| follower.is_in_sync);

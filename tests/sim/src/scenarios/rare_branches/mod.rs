@@ -18,7 +18,7 @@ use tidegate_cluster::BrokerConfig;
 use tidegate_storage::io::Crash;
 use tidegate_types::NodeId;
 
-use super::steps::{C, until};
+use super::steps::{C, stop, until};
 use crate::checks::until_healthy;
 use crate::disk::{Access, Disk, FileErrors};
 use crate::world::world;
@@ -50,14 +50,6 @@ async fn until_logged(messages: &[&str]) {
 /// Kills a node, which then stays down.
 fn kill(node: NodeId) {
     world().machine(node).crash(Crash::Kill, Duration::MAX);
-}
-
-/// Stops a node gracefully, which then stays down.
-async fn stop(node: NodeId) {
-    let process = world().machine(node).process().unwrap();
-    world().machine(node).state.lock().down_until = Duration::MAX;
-    process.terminate.cancel();
-    process.ended.cancelled().await;
 }
 
 async fn start(node: NodeId) {

@@ -79,7 +79,7 @@ async fn fail_store_when(node: NodeId, condition: impl Fn() -> bool) {
 async fn a_node_whose_store_fails_while_it_is_fenced_restarts() {
     let mut log = Log::filled("fenced", &[]).await;
     while !trace::has_logged("failed to go online again") {
-        trace::keep_messages();
+        trace::forget_messages();
         world().machine(C).process().unwrap().pid.pause(Duration::from_secs(5));
         fail_store_when(C, || trace::has_logged("asking to go online again")).await;
         log.verify_recovery().await;
