@@ -117,7 +117,7 @@ sim: setup ## Run the cluster in the deterministic simulator (MINUTES=1 or SEEDS
 	@$(CARGO) build --profile sim --locked -p tidegate-sim
 	@exec $(TARGET)/sim/sim
 
-faults: faults/$(or $(WHAT),cluster) ## Run a long fault-injection test (WHAT=cluster, transactions, queues, bank, crash, chaos or churn; WHAT=help lists their settings)
+faults: faults/$(or $(WHAT),cluster) ## Inject faults into a cluster of real processes for an hour (WHAT=crash tests the storage instead; WHAT=help lists the settings)
 
 bench: bench/$(or $(WHAT),node) ## Benchmark a node and update docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
 
@@ -134,28 +134,13 @@ test/all: setup-test node ## Test every feature, and list the tests that were sk
 test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
 	@$(CONSOLE_TEST) $(ARGS)
 
-faults/cluster: harness ## Kill, pause and isolate the controller and other nodes, and verify every failover and record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
-	@exec $(BIN)/harness faults $(ARGS)
-
-faults/transactions: harness ## Run transactions and every kind of reader under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill,clock-jump HOLD=15 ACCOUNTS=1 KEEP=1; KAFKA=1 adds Java and librdkafka clients)
+faults/cluster: harness ## Run records, transactions and queues on one cluster under all faults, and look for anomalies (MINUTES=60 ROUNDS=n SEED=n WORKLOADS=records,queues EVENTS=kill,power-cut HOLD=15 NODES=5 ACCOUNTS=1 KEEP=1; KAFKA=1 adds Java and librdkafka clients)
 	@$(if $(filter 1,$(KAFKA)),.ci/setup kafka && tests/clients/kafka/clients/install.sh python)
-	@exec $(BIN)/harness faults transactions
-
-faults/queues: setup-python harness ## Run queue workers under all faults, and look for anomalies (MINUTES=60 SEED=n EVENTS=kill KEEP=1). ARGS="flights stuck delayed outage" runs these instead (DATA=path/to/flights.csv.zip WORKERS=50 RECORDS=1000000 MINUTES=10)
-	@exec $(BIN)/harness faults $(or $(ARGS),queues)
-
-faults/bank: setup-python harness ## Process bank transfers while workers and nodes are killed, and verify the ledger (DATA=path/to/flights.csv.zip WORKER_KILLS=100 NODE_KILLS=20 SEED=n)
-	@exec $(BIN)/harness faults bank
+	@exec $(BIN)/harness faults
 
 faults/crash: node ## Run random operations on a simulated faulty disk (SEED=n is the first seed; SECONDS_EACH=60, or 0 to run until a failure), crash at every write, and kill nodes
 	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(TESTS) history:: --nocapture
 	TEST_LONG=1 $(TESTS) crash
-
-faults/chaos: setup-python harness ## Produce over a faulty network to a node that is killed repeatedly, and check that each record is stored exactly once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
-	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
-
-faults/churn: setup-python harness ## Add and remove group members while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
-	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness churn
 
 bench/node: benches ## Compare a node with the HTTP and disk baselines, and update docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
 	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
@@ -214,6 +199,12 @@ bench/overload: node ## Overload three nodes with producers, slow readers and a 
 
 bench/failover: node ## Measure a failover while 5,000 partitions are created or deleted (ARGS="--rounds 5 --kill-controller")
 	@exec tests/benches/scripts/failover.py $(BIN)/tidegate $(ARGS)
+
+bench/elections: harness ## Measure how soon a killed, paused or isolated node is replaced (ARGS="kill pause partition" ROUNDS=100)
+	@exec $(BIN)/harness bench $(or $(ARGS),kill pause partition)
+
+bench/scale: harness ## Measure 10,000 partitions, and queues with a million blocked or delayed records (ARGS="topics stuck delayed" TOPICS=1000 RECORDS=1000000)
+	@exec $(BIN)/harness bench $(or $(ARGS),topics stuck delayed)
 
 bench/rebalance: node ## Measure produces while a cluster grows from three nodes to five and shrinks back (ARGS="--rounds 3 --throttle 32MiB")
 	@exec tests/benches/scripts/rebalance.py $(BIN)/tidegate $(ARGS)

@@ -14,7 +14,7 @@
 //! | [`endpoint`] | a webhook server that receives pushes from queues |
 //! | [`later`] | a later release of the server, for clients of today |
 //! | [`ledger`] | compares acknowledged records with the log |
-//! | [`campaigns`] | long runs with faults |
+//! | [`campaigns`] | the fault campaign, and other runs with faults |
 //! | [`guarded`] | a node that needs credentials |
 //! | [`http`] | raw HTTP requests, valid or invalid, and their responses |
 //! | [`live`] | plain clients of live streams, and a network that cuts them |

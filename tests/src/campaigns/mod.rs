@@ -1,17 +1,17 @@
-//! Campaigns: long fault-injection runs that verify every response that the clients received.
+//! Runs with real processes and injected faults that verify every response that the clients received.
+//!
+//! [`histories`] is the fault campaign of `make faults`. The others are workloads of single tests and benchmarks.
 //!
 //! | module | subject |
 //! |---|---|
+//! | [`histories`] | records, transactions and queues on one cluster during faults, and the anomalies in them |
 //! | [`bank`] | workers that book transfers in transactions, while they and the nodes are killed |
 //! | [`chaos`] | clients behind a bad network in front of a node that is killed again and again |
-//! | [`churn`] | members of a group that come and go |
-//! | [`failover`] | nodes of a cluster that fail again and again while clients write |
-//! | [`histories`] | writers and readers on all nodes during faults, and the anomalies in what they saw |
+//! | [`failover`] | the benchmark of elections, and a light load for tests of clusters |
 //! | [`queues`] | queues with real data, with millions of records, and with an endpoint that is down |
 
 pub mod bank;
 pub mod chaos;
-pub mod churn;
 pub mod failover;
 pub mod histories;
 pub mod queues;

@@ -123,6 +123,13 @@ impl Nodes {
         self
     }
 
+    /// Adds an address such as `KAFKA://host:port` to those that a node advertises from its next start on.
+    pub fn advertise(&mut self, node: u8, listener: &str) {
+        let earlier = self.configs[&node].get("advertised.listeners");
+        let all = earlier.map_or_else(|| listener.to_owned(), |earlier| format!("{earlier},{listener}"));
+        self.set(node, "advertised.listeners", &all);
+    }
+
     /// Sets a key for the next start of all nodes so far.
     pub fn set_all(&mut self, key: &str, value: &str) -> &mut Self {
         self.configs.values_mut().for_each(|config| _ = config.insert(key.to_owned(), value.to_owned()));

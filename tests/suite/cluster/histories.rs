@@ -1,17 +1,17 @@
-//! Writers and readers of all kinds on random nodes during faults. `make faults` has all faults, many times.
-
-use std::time::Duration;
+//! Short runs of the fault campaign, with all its workloads. `make faults` has all faults, many times.
 
 use tidegate_tests::campaigns::histories::{self, Event, Plan};
 
+/// All writers, readers and workers keep working, and none sees an anomaly.
+#[test]
+fn no_client_sees_an_anomaly() {
+    histories::run(&Plan::once(&[Event::Kill, Event::CutOff, Event::KillAll, Event::TopicAgain])).unwrap();
+}
+
+/// The same holds when a node hangs, stops, loses its disk or gives up its partitions.
 #[test]
 #[ignore = "make test-long"]
 fn no_acknowledged_record_is_lost() {
     let events = [Event::Kill, Event::Pause, Event::CutOff, Event::Restart, Event::Wipe, Event::Move, Event::KillAll];
     histories::run(&Plan::once(&events)).unwrap();
-}
-
-#[test]
-fn records_survive_a_kill_and_a_cut() {
-    histories::run(&Plan { hold: Duration::from_secs(3), ..Plan::once(&[Event::Kill, Event::CutOff]) }).unwrap();
 }

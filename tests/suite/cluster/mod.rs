@@ -1,4 +1,4 @@
-//! Failover tests on clusters of real processes, and the helpers that all cluster tests share.
+//! Tests on clusters of real processes, and the helpers that all cluster tests share.
 
 mod any_node;
 mod dev;
@@ -19,7 +19,6 @@ mod unknown_end;
 
 use serde_json::{Value, json};
 use tidegate_tests::campaigns::failover::load;
-use tidegate_tests::campaigns::failover::{self, Fault};
 use tidegate_tests::http::Answer;
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::process;
@@ -129,10 +128,4 @@ fn fault(nodes: &Nodes, node: u8, code: &str) -> Value {
 /// The other two of three nodes.
 fn others(node: u8) -> [u8; 2] {
     [node % 3 + 1, (node + 1) % 3 + 1]
-}
-
-/// `make faults` does this 100 times, also with other faults, and measures the outages.
-#[test]
-fn a_killed_node_is_survived() {
-    failover::run(Fault::Kill, 3).unwrap();
 }

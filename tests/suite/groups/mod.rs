@@ -1,6 +1,5 @@
 //! Consumer groups over HTTP, as a client without a library uses them.
 
-mod churn;
 pub(crate) mod files;
 mod internal_topics;
 mod retries;

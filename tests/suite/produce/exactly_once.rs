@@ -1,25 +1,23 @@
 //! Exactly once: clients repeat each request until they get a response, over a network that loses, repeats, delays and
 //! reorders requests, while the node is killed repeatedly. Each record exists once, at the offset of its response.
-//! `make faults WHAT=chaos` runs the same for longer.
 
 use std::time::Duration;
 
-use tidegate_tests::campaigns::chaos::{self, Account, Form, KillSchedule, Mode, RunConfig, Work};
+use tidegate_tests::campaigns::chaos::{self, Account, Form, Mode, RunConfig, Work};
 use tidegate_tests::proxy::Faults;
 use tokio::sync::Mutex;
 
 /// These tests run one after the other, because they need all cores.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
-async fn run(work: Work, answers_a_life: u64) -> Account {
+async fn run(work: Work, answers_per_kill: u64) -> Account {
     let _alone = ALONE.lock().await;
     let seed = uuid::Uuid::new_v4().as_u64_pair().0 >> 1;
     let config = RunConfig {
         faults: Faults::every(20, RunConfig::LATE),
-        kills: KillSchedule::EveryAnswers(answers_a_life),
+        answers_per_kill,
         seed,
         patience: Duration::from_secs(120),
-        keeps_files: false,
     };
     let account = chaos::run(work, config).await.unwrap_or_else(|error| panic!("{work} seed={seed}: {error:#}"));
     println!("{account}");

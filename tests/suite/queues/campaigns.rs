@@ -1,14 +1,8 @@
-//! Short runs of `make faults WHAT=queues`.
+//! Queues with killed workers, with a large backlog, and with an endpoint that is down.
 
 use std::time::Duration;
 
-use tidegate_tests::campaigns::histories::{self, Event, Plan};
 use tidegate_tests::campaigns::queues::{flights, outage, scale};
-
-#[test]
-fn no_worker_sees_an_anomaly() {
-    histories::queues::run(&Plan::once(&[Event::KillAll])).unwrap();
-}
 
 #[test]
 #[ignore = "make test-long"]

@@ -1,14 +1,7 @@
-//! Short runs of `make faults WHAT=transactions` and `WHAT=bank`.
+//! Transactions of worker processes that are killed.
 
 use tidegate_tests::campaigns::bank;
-use tidegate_tests::campaigns::histories::{Event, Plan, transactions};
 use tidegate_tests::flights;
-
-/// All workloads and readers work, and none sees an anomaly.
-#[test]
-fn no_reader_sees_an_anomaly() {
-    transactions::run(&Plan::once(&[Event::Kill, Event::TopicAgain])).unwrap();
-}
 
 /// Each transfer is booked once on both sides, although workers and a node are killed and responses are lost.
 #[test]

@@ -9,15 +9,6 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use crate::process::Process;
 use crate::proxy::{Proxy, Random};
 
-/// When the node is killed. Each interval varies between half and one and a half times the given one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KillSchedule {
-    /// After this many responses.
-    EveryAnswers(u64),
-    /// After this time.
-    Every(Duration),
-}
-
 /// How often the node has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Deaths {
@@ -32,7 +23,7 @@ const POLL: Duration = Duration::from_millis(2);
 
 /// A node with its directory and the bad network in front of it.
 #[derive(Debug)]
-pub(crate) struct Scene {
+pub(super) struct Scene {
     data: TempDir,
     /// `None` while the node is not running.
     node: Option<Process>,
@@ -42,34 +33,30 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    pub(crate) async fn start(seed: u64) -> anyhow::Result<Self> {
+    pub(super) async fn start(seed: u64) -> anyhow::Result<Self> {
         let data = tempfile::Builder::new().prefix("chaos-").tempdir()?;
         let node = start(&data).await?;
         let proxy = Proxy::start(node.address(), seed).await?;
         Ok(Self { data, node: Some(node), proxy, random: Random::new(seed), deaths: Deaths::default() })
     }
 
-    pub(crate) const fn proxy(&self) -> &Proxy {
+    pub(super) const fn proxy(&self) -> &Proxy {
         &self.proxy
     }
 
     /// The node, without the network.
-    pub(crate) fn node(&self) -> anyhow::Result<&Process> {
+    pub(super) fn node(&self) -> anyhow::Result<&Process> {
         self.node.as_ref().context("the node is between two lives")
     }
 
-    pub(crate) const fn deaths(&self) -> Deaths {
+    pub(super) const fn deaths(&self) -> Deaths {
         self.deaths
     }
 
-    /// Kills the node repeatedly until the work is done.
-    pub(crate) async fn kill_during<T>(
-        &mut self,
-        mut work: JoinHandle<T>,
-        schedule: KillSchedule,
-    ) -> anyhow::Result<T> {
+    /// Kills the node repeatedly until the work is done, each time after about `answers` responses.
+    pub(super) async fn kill_during<T>(&mut self, mut work: JoinHandle<T>, answers: u64) -> anyhow::Result<T> {
         loop {
-            let kill = next_kill(&self.proxy, schedule, &mut self.random);
+            let kill = next_kill(&self.proxy, answers, &mut self.random);
             tokio::select! {
                 outcome = &mut work => return Ok(outcome?),
                 () = kill => {}
@@ -84,7 +71,7 @@ impl Scene {
     }
 
     /// Kills the node once more and starts it again, without a client.
-    pub(crate) async fn restart_without_clients(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn restart_without_clients(&mut self) -> anyhow::Result<()> {
         self.proxy.set_gone(true).await?;
         self.kill()?;
         self.node = Some(start(&self.data).await?);
@@ -92,7 +79,7 @@ impl Scene {
     }
 
     /// Stops the node cleanly. Returns its directory.
-    pub(crate) async fn finish(mut self) -> anyhow::Result<TempDir> {
+    pub(super) async fn finish(mut self) -> anyhow::Result<TempDir> {
         self.stop().await?;
         Ok(self.data)
     }
@@ -143,14 +130,10 @@ async fn start(data: &TempDir) -> anyhow::Result<Process> {
     spawn_blocking(move || Process::start(&path)).await?.context("the node does not start")
 }
 
-async fn next_kill(proxy: &Proxy, schedule: KillSchedule, random: &mut Random) {
-    match schedule {
-        KillSchedule::Every(time) => tokio::time::sleep(random.duration(time / 2, time * 3 / 2)).await,
-        KillSchedule::EveryAnswers(count) => {
-            let enough = proxy.counts().answers + count / 2 + random.below(count + 1);
-            while proxy.counts().answers < enough {
-                tokio::time::sleep(POLL).await;
-            }
-        }
+/// Waits for between half and one and a half times this many responses.
+async fn next_kill(proxy: &Proxy, answers: u64, random: &mut Random) {
+    let enough = proxy.counts().answers + answers / 2 + random.below(answers + 1);
+    while proxy.counts().answers < enough {
+        tokio::time::sleep(POLL).await;
     }
 }

@@ -20,7 +20,7 @@ mod work;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -29,8 +29,8 @@ use crate::http::Request;
 use crate::ledger::{self, Contradiction, Summary};
 use crate::oracle;
 use crate::proxy::{Counts, Faults};
-pub(crate) use deaths::Scene;
-pub use deaths::{Deaths, KillSchedule};
+pub use deaths::Deaths;
+use deaths::Scene;
 pub use work::{Form, Mode, Work};
 
 const TOPIC: &str = "chaos";
@@ -40,14 +40,12 @@ const PARTITIONS: u32 = 4;
 #[derive(Debug, Clone, Copy)]
 pub struct RunConfig {
     pub faults: Faults,
-    /// When the node is killed.
-    pub kills: KillSchedule,
+    /// The average number of responses between two kills of the node.
+    pub answers_per_kill: u64,
     /// The seed of all random decisions.
     pub seed: u64,
     /// The longest time for the client's work. A client that takes longer fails the run.
     pub patience: Duration,
-    /// Whether the node's files are kept after a contradiction.
-    pub keeps_files: bool,
 }
 
 impl RunConfig {
@@ -72,8 +70,6 @@ pub struct Account {
     pub took: Duration,
     /// The result of the comparison.
     pub outcome: Result<Summary, Contradiction>,
-    /// The node's files, if they were kept.
-    pub kept: Option<PathBuf>,
 }
 
 impl fmt::Display for Account {
@@ -90,8 +86,7 @@ impl fmt::Display for Account {
                 summary.found, summary.acknowledged, summary.untold
             ),
             Err(contradiction) => write!(f, " | CONTRADICTION: {contradiction}"),
-        }?;
-        self.kept.iter().try_for_each(|path| write!(f, " | files: {}", path.display()))
+        }
     }
 }
 
@@ -105,7 +100,7 @@ pub async fn run(work: Work, config: RunConfig) -> anyhow::Result<Account> {
     scene.proxy().set_faults(config.faults);
     let begun = Instant::now();
     let client = work.begin(&scene, config)?;
-    let responses = scene.kill_during(client, config.kills).await?.context("the client")?;
+    let responses = scene.kill_during(client, config.answers_per_kill).await?.context("the client")?;
     let took = begun.elapsed();
     let network = scene.proxy().counts();
     let deaths = scene.deaths();
@@ -123,8 +118,7 @@ pub async fn run(work: Work, config: RunConfig) -> anyhow::Result<Account> {
         Ok(summary) => second_opinion(data.path()).await?.map(|()| summary),
         contradiction => contradiction,
     };
-    let kept = (outcome.is_err() && config.keeps_files).then(|| data.keep());
-    Ok(Account { work, seed: config.seed, client: responses.counts, network, deaths, took, outcome, kept })
+    Ok(Account { work, seed: config.seed, client: responses.counts, network, deaths, took, outcome })
 }
 
 fn make_topic(scene: &Scene) -> anyhow::Result<()> {

@@ -1,5 +1,5 @@
-//! The clients of the failover campaign, which change metadata, write records and watch the quorum, and the check of
-//! the responses that they received.
+//! A light load for a cluster: clients that change metadata, write records and watch the quorum, and the check of the
+//! responses that they received.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

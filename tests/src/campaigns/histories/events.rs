@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -15,20 +17,20 @@ use crate::disk::{self, ChangedSyncs, Disk, Held};
 use crate::nodes::{Network, Nodes};
 use crate::proxy::Random;
 
-/// The topic with three partitions that the events move and configure.
-pub(super) const TOPIC: &str = "history";
-/// A compacted topic with a replica on each node.
-pub(super) const TABLE: &str = "table";
 /// The topic of [`Event::TopicAgain`].
 pub(super) const BRIEF: &str = "brief";
 
-/// The clients that work during the events.
-pub(super) trait Load {
-    /// Names the node of the current fault.
+/// The clients of one workload, as the events see them.
+pub(super) trait Load: Send + Sync {
+    /// The workload's topic with three partitions, which the events move and configure.
+    fn topic(&self) -> &'static str;
+    /// The workload's compacted topic, which has a replica on each node. Compaction needs the clients to write to it.
+    fn table(&self) -> &'static str;
+    /// Names the node of the current fault, or 0 between faults.
     fn avoid(&self, node: u8);
     /// Notes that a node is away from now on, or that it is about to return.
     fn set_outage(&self, _away: Option<u8>) {}
-    /// Whether each partition of [`TOPIC`] has acknowledged records since then.
+    /// Whether each partition of [`Load::topic`] has acknowledged records since then.
     fn has_progress(&self, since: Instant) -> bool;
 }
 
@@ -95,13 +97,11 @@ use Event::*;
 
 impl Event {
     #[rustfmt::skip] // A list.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Kill, Pause, Restart, Wipe, CutOff, CutOutgoing, CutIncoming, Mute, CutLink, CutAll, Latency, StalledDisk,
         SlowDisk, Move, RollingRestart, KillAll, PowerCut, PowerCutOneDown, Restore, RestoreAll, WrongByte, FullDisk,
-        SlowSyncs, LongAbsence, ExchangedAddresses, Combined,
+        SlowSyncs, LongAbsence, ExchangedAddresses, Combined, TopicAgain, ClockJump,
     ];
-    /// The campaign of transactions adds these to [`Self::ALL`].
-    pub const OF_TRANSACTIONS: [Self; 2] = [TopicAgain, ClockJump];
     /// The faults of [`Self::Combined`]. Each first one goes with each second one, on any two nodes.
     const FIRST: [Self; 8] = [Move, Move, Latency, CutOff, CutOutgoing, CutIncoming, Mute, CutLink];
     const SECOND: [Self; 7] = [Kill, Pause, Restart, CutOff, StalledDisk, KillAll, PowerCut];
@@ -120,32 +120,47 @@ impl Event {
 
 /// A cluster under load. The fields are dropped in their order: a disk takes writes again, the nodes end, the disks are
 /// unmounted.
-#[derive(Debug)]
-pub(super) struct Scene<C> {
+pub(super) struct Scene {
     pub(super) stall: Option<Held>,
     pub(super) nodes: Nodes,
     /// Empty if the nodes are not on images.
     pub(super) disks: Vec<Disk>,
-    pub(super) clients: Arc<C>,
+    pub(super) loads: Vec<Arc<dyn Load>>,
     pub(super) node_count: u8,
     pub(super) random: Random,
     /// The usual duration of the faults that the cluster need not overcome while they last.
     pub(super) hold: Duration,
     /// The times and steps so far.
-    pub(super) journal: Vec<String>,
+    pub(super) journal: Mutex<Vec<String>>,
     pub(super) events_done: u64,
     /// The latest reassignment.
     pub(super) moving: String,
 }
 
-impl<C: Load> Scene<C> {
+impl Scene {
+    /// Adds the clients of a workload, and creates their compacted topic.
+    pub(super) fn add(&mut self, load: Arc<impl Load + 'static>) -> anyhow::Result<()> {
+        let compacted = json!({
+            "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0",
+            "delete.retention.ms": "3000", "segment.ms": "1000"
+        });
+        let table = json!({"partitions": 1, "replication_factor": self.node_count, "config": compacted});
+        self.must(1, "PUT", &format!("/v1/topics/{}", load.table()), &table)?;
+        self.loads.push(load);
+        self.nodes.same_metadata()
+    }
+
+    pub(super) fn avoid(&self, node: u8) {
+        self.loads.iter().for_each(|load| load.avoid(node));
+    }
+
     /// Lets an event that has begun take its course, and waits until the cluster is healthy again.
     pub(super) fn outlast(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
         match event {
             Kill | Pause | Restart | Wipe | CutOff | Mute | PowerCutOneDown => {
-                self.clients.set_outage(Some(victim));
+                self.loads.iter().for_each(|load| load.set_outage(Some(victim)));
                 self.shows(victim, "fenced").and_then(|()| self.progress())?;
-                self.clients.set_outage(None);
+                self.loads.iter().for_each(|load| load.set_outage(None));
             }
             CutOutgoing | CutIncoming | CutLink | Latency => sleep(self.hold),
             StalledDisk => sleep(self.hold * 2),
@@ -214,7 +229,7 @@ impl<C: Load> Scene<C> {
                 self.reassign(|n| all.iter().copied().cycle().skip(n.into()).take(3).collect())
             }
             RollingRestart => [victim].into_iter().chain(others).try_for_each(|node| {
-                self.clients.avoid(node);
+                self.avoid(node);
                 self.begin(Restart, node).and_then(|()| self.nodes.start_all()).map(|_| ())
             }),
             KillAll => all
@@ -307,12 +322,10 @@ impl<C: Load> Scene<C> {
     fn go_back(&mut self, victim: u8, kills_all: bool) -> anyhow::Result<()> {
         self.nodes.snapshot(victim)?;
         self.nodes.healthy()?;
-        self.must(
-            victim,
-            "PATCH",
-            &format!("/v1/topics/{TOPIC}"),
-            &json!({"config": {"retention.ms": (self.journal.len() + (1 << 30)).to_string()}}),
-        )?;
+        let change = json!({"config": {"retention.ms": (self.events_done + (1 << 30)).to_string()}});
+        for load in &self.loads {
+            self.must(victim, "PATCH", &format!("/v1/topics/{}", load.topic()), &change)?;
+        }
         self.nodes.same_metadata()?;
         self.progress()?;
 
@@ -341,7 +354,7 @@ impl<C: Load> Scene<C> {
     }
 
     /// The metadata changes and records are acknowledged, although slowly.
-    fn slow_down(&mut self, victim: u8) -> anyhow::Result<()> {
+    fn slow_down(&self, victim: u8) -> anyhow::Result<()> {
         let _slow: Vec<_> = self
             .nodes
             .ids()
@@ -357,13 +370,15 @@ impl<C: Load> Scene<C> {
     /// both.
     fn remove_a_key(&self, node: u8) -> anyhow::Result<()> {
         let key = self.doomed_key();
-        self.must(
-            node,
-            "POST",
-            &format!("/v1/topics/{TABLE}/records"),
-            &json!({"records": [{"key": key, "tombstone": true}]}),
-        )?;
-        self.nodes.until("the tombstone is removed", || self.table(node).filter(|table| !table.contains_key(&key)))?;
+        let tombstone = json!({"records": [{"key": key, "tombstone": true}]});
+        for load in &self.loads {
+            self.must(node, "POST", &format!("/v1/topics/{}/records", load.table()), &tombstone)?;
+        }
+
+        for load in &self.loads {
+            let without_key = || self.table(node, load.table()).filter(|table| !table.contains_key(&key));
+            self.nodes.until(&format!("the tombstone in '{}' is removed", load.table()), without_key)?;
+        }
         Ok(())
     }
 
@@ -373,12 +388,12 @@ impl<C: Load> Scene<C> {
     }
 
     /// The latest value of each key in a node's replica. A tombstone's value is `null`.
-    fn table(&self, node: u8) -> Option<BTreeMap<String, Value>> {
+    fn table(&self, node: u8, topic: &str) -> Option<BTreeMap<String, Value>> {
         let mut table = BTreeMap::new();
         let mut from = "at=earliest".to_owned();
         let mut end = None;
         loop {
-            let page = self.nodes.at.probe(node, &format!("/v1/topics/{TABLE}/partitions/0/records?{from}"))?;
+            let page = self.nodes.at.probe(node, &format!("/v1/topics/{topic}/partitions/0/records?{from}"))?;
             for record in page["records"].as_array()? {
                 table.insert(record["key"].as_str()?.to_owned(), record["value"].clone());
             }
@@ -393,27 +408,24 @@ impl<C: Load> Scene<C> {
         }
     }
 
-    /// Leaves a key for the next event, and checks that all replicas of the compacted topic have the same keys.
+    /// Leaves a key for the next event in each compacted topic, and checks that all its replicas have the same keys.
     pub(super) fn same_tables(&mut self) -> anyhow::Result<()> {
         self.events_done += 1;
-        self.must(
-            1,
-            "POST",
-            &format!("/v1/topics/{TABLE}/records"),
-            &json!({"records": [{"key": self.doomed_key(), "value": 1}]}),
-        )?;
+        self.loads.iter().try_for_each(|load| self.same_table(load.table()))
+    }
+
+    fn same_table(&self, topic: &str) -> anyhow::Result<()> {
+        let doomed = json!({"records": [{"key": self.doomed_key(), "value": 1}]});
+        self.must(1, "POST", &format!("/v1/topics/{topic}/records"), &doomed)?;
 
         let is_ours = |(key, value): &(String, Value)| key.starts_with("doomed") && !value.is_null();
         let ours = |node: u8| {
             self.nodes
-                .until("the table is read", || self.table(node))
+                .until("the table is read", || self.table(node, topic))
                 .map(|all| Vec::from_iter(all.into_iter().filter(is_ours)))
         };
         let tables = self.nodes.ids().into_iter().map(ours).collect::<anyhow::Result<Vec<_>>>()?;
-        ensure!(
-            tables.iter().all(|table| *table == tables[0]),
-            "the replicas of the compacted topic differ: {tables:?}"
-        );
+        ensure!(tables.iter().all(|table| *table == tables[0]), "the replicas of '{topic}' differ: {tables:?}");
         Ok(())
     }
 
@@ -427,8 +439,12 @@ impl<C: Load> Scene<C> {
     }
 
     fn reassign(&mut self, replicas: impl Fn(u8) -> Vec<u8>) -> anyhow::Result<()> {
-        let partitions =
-            [0, 1, 2].map(|partition| json!({"topic": TOPIC, "partition": partition, "replicas": replicas(partition)}));
+        let mut partitions = Vec::new();
+        for topic in self.loads.iter().map(|load| load.topic()) {
+            partitions
+                .extend((0..3).map(|index| json!({"topic": topic, "partition": index, "replicas": replicas(index)})));
+        }
+
         let begun = self.must(1, "POST", "/v1/reassignments", &json!({"partitions": partitions}))?;
         self.moving = format!("/v1/reassignments/{}", begun["reassignment_id"].as_u64().context("no id")?);
         Ok(())
@@ -453,24 +469,31 @@ impl<C: Load> Scene<C> {
     /// Waits until each partition has acknowledged some requests that were sent from now on.
     pub(super) fn progress(&self) -> anyhow::Result<()> {
         let now = Instant::now();
-        self.nodes.until("each partition takes records", || self.clients.has_progress(now).then_some(()))
+        self.loads.iter().try_for_each(|load| {
+            let what = format!("each partition of '{}' takes records", load.topic());
+            self.nodes.until(&what, || load.has_progress(now).then_some(()))
+        })
     }
 
-    /// Writes the steps and the nodes' logs to a new folder.
+    /// Writes the steps, and the nodes' logs and data, to a new folder.
     pub(super) fn keep(&self) -> anyhow::Result<PathBuf> {
         let folder = tempfile::Builder::new().prefix("tidegate-history-").tempdir()?.keep();
-        std::fs::write(folder.join("events.log"), self.journal.join("\n") + "\n")?;
+        std::fs::write(folder.join("events.log"), self.journal.lock().join("\n") + "\n")?;
         for node in self.nodes.ids() {
             std::fs::write(folder.join(format!("node-{node}.log")), self.nodes.log(node))?;
+
+            // The node may remove a file during the copy, so the status is ignored.
+            let copy = folder.join(format!("data-{node}"));
+            Command::new("cp").args(["-a", "--sparse=always"]).arg(self.nodes.data(node)).arg(copy).status()?;
         }
         Ok(folder)
     }
 
     /// Prints a step with its time.
-    pub(super) fn note(&mut self, step: &str) {
+    pub(super) fn note(&self, step: &str) {
         let line = format!("{} {step}", time_of_day());
         eprintln!("{line}");
-        self.journal.push(line);
+        self.journal.lock().push(line);
     }
 }
 

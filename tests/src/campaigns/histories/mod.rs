@@ -1,218 +1,164 @@
-//! Runs writers and readers against all nodes of a cluster while injecting one fault after another, and then checks the
-//! responses that they received.
+//! The fault campaign: runs several workloads against one cluster of real processes while injecting one fault after
+//! another, and then checks the responses that the clients received.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `plan`, `events` | the settings of a run; the faults |
-//! | `clients` | plain writers and readers |
-//! | `producer` | the client's producer behind bad networks |
-//! | `probe` | detection of stale reads |
-//! | `check` | the anomalies |
-//! | `account` | the tables |
-//! | [`transactions`] | the same faults with transactions, and their anomalies |
-//! | [`queues`] | the same with queues |
+//! | `stages` | what a workload does at each stage of the campaign |
+//! | `records` | plain writers and readers |
+//! | `transactions` | transactions and every kind of reader |
+//! | `queues` | the workers of queues |
 
-mod account;
-mod check;
-mod clients;
 mod events;
 mod plan;
-mod probe;
-mod producer;
-pub mod queues;
-pub mod transactions;
+mod queues;
+mod records;
+mod stages;
+mod transactions;
 
-use std::fs;
-use std::io::{BufWriter, Write as _};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::thread;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use serde_json::json;
 
-pub use self::account::Account;
-use self::account::Situation;
-use self::clients::{Clients, PARTITIONS, PRODUCER, READERS};
 pub use self::events::Event;
-use self::events::TOPIC;
-pub use self::plan::Plan;
-use self::probe::{StaleReadProbe, USER};
-use self::producer::Proxied;
-use super::failover::load;
+use self::events::Scene;
+pub use self::plan::{Plan, Workload};
+use self::stages::{Fault, Stages};
 use crate::nodes::Nodes;
 
-type Scene = events::Scene<Clients>;
+struct Campaign {
+    scene: Scene,
+    workloads: BTreeMap<Workload, Box<dyn Stages>>,
+    happened: BTreeMap<Event, usize>,
+    errors: Vec<anyhow::Error>,
+}
 
+/// Returns the report of the run.
+///
 /// # Errors
-/// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with
-/// the history.
-pub fn run(plan: &Plan) -> anyhow::Result<Account> {
-    let mut nodes = Nodes::new(plan.nodes)?;
-    let mut proxied = Proxied::new(&mut nodes, plan.seed)?;
-    let mut scene = plan.start(nodes, |at| Clients::new(at, plan.nodes))?;
-    let probe = StaleReadProbe::start(&scene.clients, plan.seed);
-    create_topics(&scene)?;
+/// The cluster or a client does not recover, a client has done no work, or a history has anomalies. The error includes
+/// the report, and names the folder with the histories.
+pub fn run(plan: &Plan) -> anyhow::Result<String> {
+    let mut campaign = Campaign::start(plan)?;
+    let suffered = campaign.suffer(plan);
+    campaign.errors.extend(suffered.err());
+    campaign.finish();
 
-    let writers = scene.clients.start(plan.seed);
-    let mut account = Account { skipped: plan.skipped(&scene), ..Account::default() };
-    proxied.start(&scene.clients)?;
-    let suffered = suffer(&mut scene, plan, &mut account);
-    scene.stall = None;
-    scene.clients.is_writing.store(false, Ordering::Relaxed);
-    writers.into_iter().for_each(|writer| _ = writer.join());
-    let finished = finish(&scene, &proxied, &mut account);
-    account.checked_answers = probe.checked.load(Ordering::Relaxed);
-    scene.clients.is_reading.store(false, Ordering::Relaxed);
-    match suffered.and(finished) {
-        Ok(()) if plan.keeps_files => {
-            eprintln!("The history and the logs are in {}", keep(&scene, &account)?.display())
+    let mut report = campaign.report(plan);
+    if plan.keeps_files || !campaign.errors.is_empty() {
+        let folder = campaign.keep()?;
+        report += &format!("\n\nSEED={}. The histories, the logs and the data are in {}", plan.seed, folder.display());
+    }
+
+    let errors = String::from_iter(campaign.errors.iter().map(|error| format!("{error:#}\n")));
+    ensure!(errors.is_empty(), "{errors}\n{report}");
+    Ok(report)
+}
+
+impl Campaign {
+    fn start(plan: &Plan) -> anyhow::Result<Self> {
+        let mut nodes = Nodes::new(plan.nodes)?;
+        let mut starters = Vec::new();
+        for workload in &plan.workloads {
+            let prepare = match workload {
+                Workload::Records => records::prepare,
+                Workload::Transactions => transactions::prepare,
+                Workload::Queues => queues::prepare,
+            };
+            starters.push((*workload, prepare(&mut nodes, plan)?));
         }
-        Ok(()) => {}
-        Err(error) => {
-            let folder = keep(&scene, &account)?;
-            return Err(anyhow!(
-                "{error:#}\n{account}\nSEED={}. The history and the logs are in {}",
-                plan.seed,
-                folder.display()
-            ));
+
+        let mut scene = plan.start(nodes)?;
+        let mut workloads = BTreeMap::new();
+        for (workload, start) in starters {
+            workloads.insert(workload, start(&mut scene)?);
         }
+        Ok(Self { scene, workloads, happened: BTreeMap::new(), errors: Vec::new() })
     }
-    Ok(account)
-}
 
-fn create_topics(scene: &Scene) -> anyhow::Result<()> {
-    scene.must(1, "PUT", &format!("/v1/topics/{TOPIC}"), &json!({"partitions": PARTITIONS}))?;
-    scene.must(1, "PUT", USER, &json!({}))?;
+    fn suffer(&mut self, plan: &Plan) -> anyhow::Result<()> {
+        self.scene.same_tables()?;
+        self.scene.progress()?;
 
-    for node in scene.nodes.ids() {
-        scene.nodes.shows(node, &format!("/v1/topics/{TOPIC}"), |_| true)?;
-    }
-    Ok(())
-}
+        for event in plan.schedule(&self.scene) {
+            let victim = self.scene.any_node();
+            let controller = self.scene.nodes.healthy()?;
+            self.scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
+            for stages in self.workloads.values_mut() {
+                stages.before_fault(&self.scene, Fault { event, victim, controller })?;
+            }
 
-fn suffer(scene: &mut Scene, plan: &Plan, account: &mut Account) -> anyhow::Result<()> {
-    for event in plan.schedule(scene) {
-        let victim = scene.any_node();
-        scene.clients.avoided.store(victim, Ordering::Relaxed);
-        let controller = scene.nodes.healthy()?;
-        scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
-        scene.progress()?;
-        let leaders =
-            [0, 1, 2].map(|partition| load::leader(scene.nodes.at, controller, TOPIC, partition).unwrap_or(0));
-        scene.clients.acknowledged().iter_mut().for_each(|times| _ = times.drain(..times.len() - 1));
-        scene.note(&format!("the controller is {controller}, and the leaders are {leaders:?}"));
-        scene.begin(event, victim)?;
-        scene.outlast(event, victim)?;
-        let longest = |times: &Vec<Instant>| times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
-        let pauses = scene.clients.acknowledged().each_ref().map(longest);
-        for (pause, leader) in pauses.into_iter().zip(leaders) {
-            let situation = Situation { event, was_leader: leader == victim, was_controller: controller == victim };
-            account.pauses.entry(situation).or_default().push(pause);
+            self.scene.begin(event, victim)?;
+            self.scene.avoid(victim);
+            self.workloads.values_mut().for_each(|stages| stages.during_fault());
+            self.scene.outlast(event, victim)?;
+            *self.happened.entry(event).or_default() += 1;
+
+            self.scene.avoid(0);
+            self.scene.note("the cluster is healthy");
+            self.concurrently(|stages, scene| stages.recover(scene));
+            if !self.errors.is_empty() {
+                break;
+            }
+            self.scene.note("all clients have caught up");
         }
-        let healed = Instant::now();
-        catch_up(scene)?;
-        scene.note(&format!(
-            "{event:?} has paused the partitions for {pauses:.2?}; all clients were level {:.2?} later",
-            healed.elapsed()
-        ));
+        Ok(())
     }
-    Ok(())
-}
 
-/// Waits until a new record of the producer in each partition has reached each reader. A later fault could hide a
-/// client that hangs.
-fn catch_up(scene: &Scene) -> anyhow::Result<()> {
-    let known = scene.clients.history().writes.len() as u64;
-    for partition in 0..PARTITIONS {
-        let written = || {
-            let history = scene.clients.history();
-            let mut new = history.acknowledged().rev().take_while(|(.., value)| *value >= known);
-            new.find_map(|(writer, to, offset, _)| (writer == PRODUCER && to == partition).then_some(offset))
-        };
-        has_read(
-            scene,
-            partition,
-            scene.nodes.until(&format!("the producer writes to partition {partition}"), written)? + 1,
-        )?;
-    }
-    Ok(())
-}
+    /// Also runs after a failure, because an anomaly in a history often explains the failure.
+    fn finish(&mut self) {
+        self.scene.stall = None;
+        self.concurrently(|stages, scene| stages.drain(scene));
+        self.scene.note("all clients have ended");
 
-fn has_read(scene: &Scene, partition: usize, end: u64) -> anyhow::Result<()> {
-    READERS.into_iter().try_for_each(|reader| {
-        let is_there =
-            || (scene.clients.history().reads.entry((reader, partition)).or_default().next() >= end).then_some(());
-        scene.nodes.until(&format!("the reader '{reader}' is at {partition}/{end}"), is_there)
-    })
-}
-
-/// Reads the logs when all readers have reached their ends, and checks the history.
-fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Result<()> {
-    let read = || -> anyhow::Result<Vec<Vec<u64>>> {
-        let records = |partition| load::read(&scene.nodes, 1, TOPIC, partition);
-        (0..PARTITIONS as u64)
-            .map(|it| Ok(records(it)?.iter().map(|(_, value)| value.as_u64().unwrap_or(u64::MAX)).collect()))
-            .collect()
-    };
-    let delivered = scene.nodes.until("each record of the producer has a result", || proxied.has_ended().then_some(()));
-    let mut logs = read();
-    let ended = loop {
-        let ended = logs
-            .iter()
-            .flatten()
-            .enumerate()
-            .try_for_each(|(partition, log)| has_read(scene, partition, log.len() as u64));
-        account.history = scene.clients.history().clone();
-        account.starts = scene.clients.starts().clone();
-        // A request with an unknown outcome can be written late.
-        let before = logs?;
-        let now = read()?;
-        let is_final = before == now || ended.is_err() || delivered.is_err();
-        logs = Ok(now);
-        if is_final {
-            break ended;
+        for (workload, stages) in &mut self.workloads {
+            let checked = stages.check(&mut self.scene);
+            self.errors.extend(checked.with_context(|| format!("{workload:?}")).err());
         }
-    };
-    let logs = logs?;
-    check_replicas(scene, &logs)?;
-    for node in scene.nodes.ids() {
-        ensure!(!scene.nodes.log(node).contains("panicked"), "node {node} has had a panic");
-    }
-    let count = account.anomalies.insert(account.history.anomalies(&logs)).len();
-    account.network = proxied.counts()?;
-    ensure!(count == 0, "the history has {count} anomalies");
-    delivered.and(ended)
-}
 
-/// Checks that all replicas have the same records. A node reads from its own replica.
-fn check_replicas(scene: &Scene, logs: &[Vec<u64>]) -> anyhow::Result<()> {
-    for (node, (partition, log)) in
-        scene.nodes.ids().into_iter().flat_map(|node| logs.iter().enumerate().map(move |log| (node, log)))
-    {
-        let mut values = Vec::new();
-        while values.len() < log.len() {
-            let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records?offset={}", values.len());
-            let page = scene.nodes.shows(node, &target, |page| page["records"][0].is_object())?;
-            values.extend(
-                page["records"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .map(|record| record["value"].as_u64().unwrap_or(u64::MAX)),
-            );
+        let nodes = &self.scene.nodes;
+        let panicked = nodes.ids().into_iter().filter(|node| nodes.log(*node).contains("panicked"));
+        self.errors.extend(panicked.map(|node| anyhow!("node {node} has had a panic")));
+    }
+
+    /// Runs a stage of all workloads at once, so that waiting for one workload does not extend another's deadlines.
+    fn concurrently(&mut self, stage: fn(&mut dyn Stages, &Scene) -> anyhow::Result<()>) {
+        let scene = &self.scene;
+        thread::scope(|scope| {
+            let threads = Vec::from_iter(self.workloads.iter_mut().map(|(workload, stages)| {
+                scope.spawn(move || stage(stages.as_mut(), scene).with_context(|| format!("{workload:?}")))
+            }));
+            for thread in threads {
+                let result = thread.join().unwrap_or_else(|_| Err(anyhow!("a workload has had a panic")));
+                self.errors.extend(result.err());
+            }
+        });
+    }
+
+    fn report(&self, plan: &Plan) -> String {
+        let mut parts = Vec::new();
+        for (workload, stages) in &self.workloads {
+            parts.push(format!("## {workload:?}\n\n{}", stages.report()));
         }
-        ensure!(values.starts_with(log), "node {node} has other records in partition {partition}");
-    }
-    Ok(())
-}
+        parts.push(format!("events: {:?}", self.happened));
 
-/// Writes the history, the steps and the nodes' logs to a new folder.
-fn keep(scene: &Scene, account: &Account) -> anyhow::Result<PathBuf> {
-    let folder = scene.keep()?;
-    let mut file = BufWriter::new(fs::File::create(folder.join("history.jsonl"))?);
-    account.history.operations().try_for_each(|operation| writeln!(file, "{operation}")).and_then(|()| file.flush())?;
-    let anomalies = account.anomalies.iter().flatten().map(|(kind, details)| format!("{kind}: {details}\n"));
-    fs::write(folder.join("anomalies.txt"), anomalies.collect::<String>())?;
-    Ok(folder)
+        let skipped = plan.skipped(&self.scene);
+        if !skipped.is_empty() {
+            parts.push(format!("SKIPPED, because this machine cannot do them: {skipped:?}"));
+        }
+        parts.join("\n\n")
+    }
+
+    fn keep(&self) -> anyhow::Result<PathBuf> {
+        let folder = self.scene.keep()?;
+        for (workload, stages) in &self.workloads {
+            let own = folder.join(format!("{workload:?}").to_lowercase());
+            std::fs::create_dir(&own)?;
+            stages.save(&own)?;
+        }
+        Ok(folder)
+    }
 }

@@ -1,19 +1,34 @@
 //! The settings of a run, the cluster that they need, and the order of its events.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::json;
 
-use super::events::{Event, Load, Scene, TABLE};
+use super::events::{BRIEF, Event, Scene};
 use crate::clock::WallClock;
 use crate::disk::Disk;
-use crate::nodes::{Addresses, Nodes};
+use crate::nodes::Nodes;
 use crate::proxy::Random;
+
+/// A set of clients with its own topics, history and checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Workload {
+    Records,
+    /// It follows `Records`, because it starts a burst of transactions that the fault must interrupt.
+    Transactions,
+    Queues,
+}
+
+impl Workload {
+    pub const ALL: [Self; 3] = [Self::Records, Self::Transactions, Self::Queues];
+}
 
 /// What a run does. Each round has each event once. The seed chooses their order and their nodes.
 #[derive(Debug, Clone)]
 pub struct Plan {
+    pub workloads: BTreeSet<Workload>,
     pub events: Vec<Event>,
     pub rounds: usize,
     /// No event begins after this time.
@@ -25,16 +40,17 @@ pub struct Plan {
     pub nodes: u8,
     /// Whether the cluster needs credentials.
     pub has_accounts: bool,
-    /// Whether Kafka's clients take part in the campaign of transactions.
+    /// Whether Kafka's clients take part in the workload of transactions.
     pub has_kafka: bool,
-    /// Whether the history and the logs are also kept after a success.
+    /// Whether the histories, the logs and the data are also kept after a success.
     pub keeps_files: bool,
 }
 
 impl Plan {
-    /// One round. Its `hold` leaves the nodes their default settings.
+    /// One round with all workloads. Its `hold` leaves the nodes their default settings.
     pub fn once(events: &[Event]) -> Self {
         Self {
+            workloads: Workload::ALL.into(),
             events: events.to_vec(),
             rounds: 1,
             duration: Duration::MAX,
@@ -47,12 +63,8 @@ impl Plan {
         }
     }
 
-    /// Starts the nodes with the links, disks and compacted topic that the events need.
-    pub(super) fn start<C: Load>(
-        &self,
-        mut nodes: Nodes,
-        clients: impl FnOnce(Addresses) -> Arc<C>,
-    ) -> anyhow::Result<Scene<C>> {
+    /// Starts the nodes with the links, disks and topic that the events need.
+    pub(super) fn start(&self, mut nodes: Nodes) -> anyhow::Result<Scene> {
         if self.events.iter().any(|event| event.needs_links()) {
             nodes = nodes.with_links()?;
         }
@@ -62,30 +74,25 @@ impl Plan {
         let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, self.nodes)).flatten().unwrap_or_default();
         if self.has_accounts { nodes.start_with_accounts() } else { nodes.start_all() }?;
 
-        let mut scene = Scene {
+        let scene = Scene {
             stall: None,
-            clients: clients(nodes.at),
+            loads: Vec::new(),
             nodes,
             node_count: self.nodes,
             disks,
             random: Random::new(self.seed),
             hold: self.hold,
-            journal: Vec::new(),
+            journal: Mutex::default(),
             events_done: 0,
             moving: String::new(),
         };
-        let compacted = json!({
-            "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0",
-            "delete.retention.ms": "3000", "segment.ms": "1000"
-        });
-        let table = json!({"partitions": 1, "replication_factor": self.nodes, "config": compacted});
-        scene.must(1, "PUT", &format!("/v1/topics/{TABLE}"), &table)?;
-        scene.same_tables()?;
+        let brief = json!({"partitions": 1, "config": {"segment.ms": "10000"}});
+        scene.must(1, "PUT", &format!("/v1/topics/{BRIEF}"), &brief)?;
         Ok(scene)
     }
 
     /// The events that this machine cannot do.
-    pub(super) fn skipped<C>(&self, scene: &Scene<C>) -> Vec<Event> {
+    pub(super) fn skipped(&self, scene: &Scene) -> Vec<Event> {
         let is_skipped = |event: &Event| {
             event.needs_images() && scene.disks.is_empty() || *event == Event::ClockJump && WallClock::new().is_err()
         };
@@ -93,7 +100,7 @@ impl Plan {
     }
 
     /// The other events, until the rounds or the time are over. The time counts from this call.
-    pub(super) fn schedule<C>(&self, scene: &Scene<C>) -> impl Iterator<Item = Event> + use<C> {
+    pub(super) fn schedule(&self, scene: &Scene) -> impl Iterator<Item = Event> + use<> {
         let skipped = self.skipped(scene);
         let mut events = Vec::from_iter(self.events.iter().copied().filter(|event| !skipped.contains(event)));
         let mut random = Random::stream(self.seed, 0);

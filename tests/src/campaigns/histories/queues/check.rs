@@ -60,10 +60,12 @@ pub(super) struct Delivery {
     pub(super) receipt: String,
     number: u64,
     during: Range<Time>,
+    /// Whether a node's wall clock may have been wrong during the request.
+    is_clock_wrong: bool,
 }
 
 impl Delivery {
-    pub(super) fn of(queue: &'static str, json: &Value, during: Range<Time>) -> Option<Self> {
+    pub(super) fn of(queue: &'static str, json: &Value, during: Range<Time>, is_clock_wrong: bool) -> Option<Self> {
         let receipt = json["receipt"].as_str()?.to_owned();
         Some(Self {
             queue,
@@ -71,6 +73,7 @@ impl Delivery {
             receipt,
             number: json["delivery"].as_u64()?,
             during,
+            is_clock_wrong,
         })
     }
 }
@@ -216,9 +219,11 @@ fn of_leases(leases: &[Lease<'_>]) -> BTreeSet<&'static str> {
     let mut broken = BTreeSet::new();
     let mut check = |is_broken: bool, rule| broken.extend(is_broken.then_some(rule));
     for lease in leases {
-        let Delivery { record: Stored { value, .. }, number, during, .. } = lease.delivery;
+        let Delivery { record: Stored { value, .. }, number, during, is_clock_wrong, .. } = lease.delivery;
         check(value.due.is_some_and(|due| during.end.wall_ms < due), "it is delivered early");
-        check(value.expires.is_some_and(|end| during.start.wall_ms > end), "it is delivered after its expiry");
+        // A coordinator that doubts its clock uses the earlier time, so records can expire late.
+        let has_expired = value.expires.is_some_and(|end| during.start.wall_ms > end);
+        check(has_expired && !is_clock_wrong, "it is delivered after its expiry");
         check(*number > DELIVERIES_MAX, "it has failed too often");
 
         let accepted = Vec::from_iter(lease.acks.iter().filter(|it| it.is_ok()));

@@ -13,11 +13,13 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::check::{Delivery, History, Payload, QUEUES, Settlement, Time};
-use crate::campaigns::histories::events::{Load, TABLE, TOPIC};
+use crate::campaigns::histories::events::Load;
 use crate::http::{Answer, Request, read_answer};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
+pub(super) const TOPIC: &str = "jobs";
+const TABLE: &str = "jobs-table";
 pub(super) const LEASE: Duration = Duration::from_secs(3);
 pub(super) const DELIVERIES_MAX: u64 = 4;
 /// The topic that workers write in transactions.
@@ -50,12 +52,22 @@ pub(super) struct Clients {
     pub(super) writes: Mutex<[Option<Instant>; 3]>,
     pub(super) next_number: AtomicU64,
     pub(super) victim: AtomicU8,
+    /// Whether the current fault makes a node's wall clock jump.
+    pub(super) is_clock_wrong: AtomicBool,
     pub(super) has_input_ended: AtomicBool,
     pub(super) is_unstuck: AtomicBool,
     pub(super) has_ended: AtomicBool,
 }
 
 impl Load for Clients {
+    fn topic(&self) -> &'static str {
+        TOPIC
+    }
+
+    fn table(&self) -> &'static str {
+        TABLE
+    }
+
     fn avoid(&self, node: u8) {
         self.victim.store(node, Ordering::Relaxed);
     }
@@ -192,13 +204,15 @@ impl Client {
 
     fn receive(&mut self, queue: &'static str) -> Option<Vec<(String, Payload)>> {
         let request = json!({"max_records": self.random.below(4) + 1, "max_wait_ms": 1_000});
+        let was_clock_wrong = self.shared.is_clock_wrong.load(Ordering::Relaxed);
         let Answered { during, body, .. } =
             self.until_answered(&format!("/v1/queues/{queue}/receive"), &request, true)?;
+        let is_clock_wrong = was_clock_wrong || self.shared.is_clock_wrong.load(Ordering::Relaxed);
 
         let mut history = self.shared.history.lock();
         let mut all = Vec::new();
         for record in body["records"].as_array().into_iter().flatten() {
-            let Some(delivery) = Delivery::of(queue, record, during.clone()) else {
+            let Some(delivery) = Delivery::of(queue, record, during.clone(), is_clock_wrong) else {
                 history.wrong_answers.push(format!("{queue} has delivered {record}"));
                 continue;
             };

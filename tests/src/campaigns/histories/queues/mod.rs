@@ -1,4 +1,4 @@
-//! Runs writers and the workers of three queues against a cluster while injecting one fault after another.
+//! The workload `queues`: writers, and the workers of three queues.
 //!
 //! | module | subject |
 //! |---|---|
@@ -11,7 +11,7 @@
 mod check;
 mod clients;
 
-use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{JoinHandle, spawn};
@@ -22,12 +22,13 @@ use serde_json::{Value, json};
 use tidegate_types::GroupId;
 
 use self::check::{Ending, QUEUES, Stored};
-use self::clients::{Client, Clients, DELIVERIES_MAX, LEASE, RESULTS};
-use super::events::{Load as _, Scene, TOPIC};
+use self::clients::{Client, Clients, DELIVERIES_MAX, LEASE, RESULTS, TOPIC};
+use super::events::{Event, Scene};
 use super::plan::Plan;
+use super::stages::{BadNetwork, Fault, Stages, Starter, join};
 use crate::campaigns::failover::load;
 use crate::nodes::Nodes;
-use crate::proxy::{Faults, Proxy};
+use crate::proxy::{Proxy, Random};
 
 const WRITERS: usize = 2;
 /// Those of each queue.
@@ -37,49 +38,82 @@ const BALLAST_RECORDS: u64 = 500;
 const LATE: Duration = Duration::from_millis(1_500);
 const OPEN_STATES: [&str; 6] = ["unread", "ready", "blocked", "delayed", "leased", "dead_lettering"];
 
-struct Campaign {
-    scene: Scene<Clients>,
+struct Queues {
+    clients: Arc<Clients>,
+    network: BadNetwork,
+    random: Random,
     ballast: String,
     writers: Vec<JoinHandle<()>>,
     workers: Vec<JoinHandle<()>>,
+    is_drained: bool,
+    /// `None` until the history is checked.
+    statistics: Option<String>,
 }
 
-/// Returns the statistics of the run.
-///
-/// # Errors
-/// The cluster or a client does not recover, or the history has anomalies. The error names the folder with the history.
-pub fn run(plan: &Plan) -> anyhow::Result<String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let nodes = Nodes::new(plan.nodes)?;
-    let proxies = runtime.block_on(nodes.proxies(Faults { late_answers: 2, ..Faults::every(10, LATE) }, plan.seed))?;
-    let addresses = proxies.iter().map(Proxy::address).collect();
-    let scene = plan.start(nodes, |at| Arc::new(Clients { at, proxies: addresses, ..Clients::default() }))?;
-    let mut campaign = Campaign { scene, ballast: beside(QUEUES[0])?, writers: Vec::new(), workers: Vec::new() };
-    campaign.create()?;
-    campaign.start();
+pub(super) fn prepare(nodes: &mut Nodes, plan: &Plan) -> anyhow::Result<Starter> {
+    let network = BadNetwork::start(nodes, LATE, plan.seed)?;
+    let random = Random::stream(plan.seed, 2);
 
-    let mut events = BTreeMap::<_, usize>::new();
-    let suffered = campaign.scene.progress().and_then(|()| {
-        plan.schedule(&campaign.scene).try_for_each(|event| {
-            *events.entry(event).or_default() += 1;
-            campaign.suffer(event)
-        })
-    });
-    campaign.scene.stall = None;
-    proxies.iter().for_each(|proxy| proxy.set_faults(Faults::default()));
-    let ended = suffered.and_then(|()| campaign.drain());
-    campaign.scene.clients.has_ended.store(true, Ordering::Relaxed);
-    let judged = ended.and_then(|()| campaign.judge());
+    Ok(Box::new(move |scene| {
+        let proxies = network.proxies.iter().map(Proxy::address).collect();
+        let clients = Arc::new(Clients { at: scene.nodes.at, proxies, ..Clients::default() });
+        scene.add(Arc::clone(&clients))?;
 
-    let skipped = plan.skipped(&campaign.scene);
-    let context = format!("events: {events:?}\nskipped, because this machine cannot do them: {skipped:?}");
-    if judged.is_ok() && !plan.keeps_files {
-        return judged.map(|counters| format!("{counters}\n{context}"));
+        let mut workload = Queues {
+            clients,
+            network,
+            random,
+            ballast: beside(QUEUES[0])?,
+            writers: Vec::new(),
+            workers: Vec::new(),
+            is_drained: false,
+            statistics: None,
+        };
+        workload.create(scene)?;
+        workload.start();
+        Ok(Box::new(workload))
+    }))
+}
+
+impl Stages for Queues {
+    fn before_fault(&mut self, _: &Scene, fault: Fault) -> anyhow::Result<()> {
+        self.clients.is_clock_wrong.store(fault.event == Event::ClockJump, Ordering::Relaxed);
+        Ok(())
     }
-    let folder = campaign.scene.keep()?;
-    std::fs::write(folder.join("history.txt"), campaign.scene.clients.history.lock().to_string())?;
-    let context = format!("{context}\nSEED={}. The history and the logs are in {}", plan.seed, folder.display());
-    judged.map(|counters| format!("{counters}\n{context}")).map_err(|error| anyhow!("{error:#}\n{context}"))
+
+    fn recover(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        self.clients.is_clock_wrong.store(false, Ordering::Relaxed);
+        let healed = Instant::now();
+        let is_working = |queue| self.clients.history.lock().has_acknowledged(queue, healed);
+        scene.nodes.until("each queue works", || QUEUES.into_iter().all(is_working).then_some(()))?;
+        self.probe(scene)
+    }
+
+    fn drain(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        self.network.heal();
+        let drained = self.finish_all(&scene.nodes);
+        self.clients.has_ended.store(true, Ordering::Relaxed);
+        drained?;
+
+        join(&scene.nodes, &mut self.workers)?;
+        self.is_drained = true;
+        Ok(())
+    }
+
+    fn check(&mut self, scene: &mut Scene) -> anyhow::Result<()> {
+        ensure!(self.is_drained, "the history cannot be checked, because unfinished records would count as lost");
+        let counters = counters(scene)?;
+        self.check_replay(scene, &counters)?;
+        self.check_history(scene, &counters)
+    }
+
+    fn report(&self) -> String {
+        self.statistics.clone().unwrap_or_else(|| "The history was NOT CHECKED.".to_owned())
+    }
+
+    fn save(&self, folder: &Path) -> anyhow::Result<()> {
+        Ok(std::fs::write(folder.join("history.txt"), self.clients.history.lock().to_string())?)
+    }
 }
 
 /// The name of a queue with the same coordinator.
@@ -89,14 +123,14 @@ fn beside(queue: &str) -> anyhow::Result<String> {
     names.find(|name| partition(name) == partition(queue)).context("no name fits")
 }
 
-impl Campaign {
-    fn create(&self) -> anyhow::Result<()> {
-        let put = |target: &str, body: Value| self.scene.must(1, "PUT", target, &body);
+impl Queues {
+    fn create(&self, scene: &Scene) -> anyhow::Result<()> {
+        let put = |target: &str, body: Value| scene.must(1, "PUT", target, &body);
         for (topic, partitions) in [(TOPIC, 3), (RESULTS, 1), ("ballast", 1), ("probe", 1)] {
             put(&format!("/v1/topics/{topic}"), json!({"partitions": partitions}))?;
         }
         let records = Vec::from_iter((0..BALLAST_RECORDS).map(|number| json!({"value": number})));
-        self.scene.must(1, "POST", "/v1/topics/ballast/records", &json!({"records": records}))?;
+        scene.must(1, "POST", "/v1/topics/ballast/records", &json!({"records": records}))?;
 
         for (name, order) in QUEUES.into_iter().zip(["key", "none", "priority"]) {
             let settings = json!({
@@ -110,11 +144,11 @@ impl Campaign {
             json!({"topics": ["ballast"], "max_deliveries": -1, "lease_ms": 2_000, "backoff": {"first_ms": 0}});
         put(&format!("/v1/queues/{}", self.ballast), ballast)?;
         put("/v1/queues/probe", json!({"topics": ["probe"], "order": "priority"}))?;
-        self.scene.nodes.same_metadata()
+        scene.nodes.same_metadata()
     }
 
     fn start(&mut self) {
-        let mut client = || Client::new(&self.scene.clients, &mut self.scene.random);
+        let mut client = || Client::new(&self.clients, &mut self.random);
         self.writers.extend((0..WRITERS).map(|_| client()).map(|mut writer| spawn(move || writer.write())));
         for queue in QUEUES.repeat(WORKERS) {
             let mut worker = client();
@@ -126,41 +160,24 @@ impl Campaign {
         self.writers.push(spawn(move || worker.fail_all(&ballast)));
     }
 
-    fn suffer(&mut self, event: super::Event) -> anyhow::Result<()> {
-        let victim = self.scene.any_node();
-        self.scene.must(victim, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
-        self.scene.begin(event, victim)?;
-        self.scene.clients.avoid(victim);
-        self.scene.outlast(event, victim)?;
-        self.scene.clients.avoid(0);
-
-        // A later fault could hide a queue that hangs.
-        let healed = Instant::now();
-        let is_working = |queue| self.scene.clients.history.lock().has_acknowledged(queue, healed);
-        self.scene.nodes.until("each queue works", || QUEUES.into_iter().all(is_working).then_some(()))?;
-        self.probe()?;
-        self.scene.note("the queues work");
-        Ok(())
-    }
-
     /// A worker waits before the records are written, in one batch.
-    fn probe(&mut self) -> anyhow::Result<()> {
-        let mut worker = Client::new(&self.scene.clients, &mut self.scene.random);
-        let mut writer = Client::new(&self.scene.clients, &mut self.scene.random);
+    fn probe(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        let mut worker = Client::new(&self.clients, &mut self.random);
+        let mut writer = Client::new(&self.clients, &mut self.random);
         let received = spawn(move || worker.take_in_turn("probe", 3));
-        self.scene.nodes.shows(1, "/v1/queues/probe", |queue| queue["status"]["waiting_workers"] != 0)?;
+        scene.nodes.shows(1, "/v1/queues/probe", |queue| queue["status"]["waiting_workers"] != 0)?;
 
         let records = [1, 9, 5].map(|level| json!({"value": level, "priority": level}));
         writer.until_answered("/v1/topics/probe/records", &json!({"records": records}), false);
-        self.scene.nodes.until("the waiting worker has the records", || received.is_finished().then_some(()))?;
+        scene.nodes.until("the waiting worker has the records", || received.is_finished().then_some(()))?;
         let levels = received.join().map_err(|_| anyhow!("the worker has had a panic"))?;
         ensure!(levels == [9, 5, 1], "the priorities have come as {levels:?}");
         Ok(())
     }
 
     /// Ends the input, and waits until all keys but the stuck one are finished. Then that one finishes too.
-    fn drain(&mut self) -> anyhow::Result<()> {
-        let Scene { nodes, clients, .. } = &self.scene;
+    fn finish_all(&mut self, nodes: &Nodes) -> anyhow::Result<()> {
+        let clients = &self.clients;
         clients.has_input_ended.store(true, Ordering::Relaxed);
         join(nodes, &mut self.writers)?;
 
@@ -175,31 +192,22 @@ impl Campaign {
             let is_empty = |queue: &Value| OPEN_STATES.iter().all(|state| queue["status"][state] == 0);
             nodes.shows(1, &format!("/v1/queues/{queue}"), is_empty)?;
         }
-        clients.has_ended.store(true, Ordering::Relaxed);
-        join(nodes, &mut self.workers)
+        Ok(())
     }
 
-    fn counters(&self) -> anyhow::Result<Vec<Value>> {
-        let of_queue = |queue| -> anyhow::Result<Value> {
-            let get = |rest| self.scene.must(1, "GET", &format!("/v1/queues/{queue}{rest}"), &Value::Null);
-            Ok(json!({"totals": get("")?["status"]["totals"], "positions": get("/positions")?}))
-        };
-        QUEUES.into_iter().map(of_queue).collect()
-    }
+    /// Checks that the queues have the same state after all nodes were killed.
+    fn check_replay(&self, scene: &mut Scene, before: &[Value]) -> anyhow::Result<()> {
+        scene.nodes.kill_all()?;
+        scene.nodes.start_all()?;
+        let replayed = counters(scene)?;
+        ensure!(replayed == before, "the replayed queues differ: {before:?} {replayed:?}");
 
-    fn judge(&mut self) -> anyhow::Result<String> {
-        let counters = self.counters()?;
-        self.scene.nodes.kill_all()?;
-        self.scene.nodes.start_all()?;
-        let replayed = self.counters()?;
-        ensure!(replayed == counters, "the replayed queues differ: {counters:?} {replayed:?}");
-
-        let nodes = &self.scene.nodes;
         let open = |queue: &Value| OPEN_STATES.iter().filter_map(|state| queue["status"][state].as_u64()).sum::<u64>();
-        nodes.shows(1, &format!("/v1/queues/{}", self.ballast), |queue| open(queue) == BALLAST_RECORDS)?;
-        ensure!(nodes.ids().into_iter().all(|node| !nodes.log(node).contains("panicked")), "a node has had a panic");
+        scene.nodes.shows(1, &format!("/v1/queues/{}", self.ballast), |queue| open(queue) == BALLAST_RECORDS).map(drop)
+    }
 
-        let values = |topic: &str, partition| load::read(nodes, 1, topic, partition);
+    fn check_history(&mut self, scene: &Scene, counters: &[Value]) -> anyhow::Result<()> {
+        let values = |topic: &str, partition| load::read(&scene.nodes, 1, topic, partition);
         let mut stored = Vec::new();
         for partition in 0..3 {
             for (offset, value) in values(TOPIC, partition)? {
@@ -211,10 +219,10 @@ impl Campaign {
             Vec::from_iter(records.filter_map(|(_, it)| it["n"].as_u64()))
         };
 
-        let history = self.scene.clients.history.lock();
-        let mut lines = Vec::new();
+        let history = self.clients.history.lock();
+        let mut lines = vec![format!("{} records", stored.len())];
         let mut anomalies = history.wrong_answers.clone();
-        for (queue, counters) in QUEUES.into_iter().zip(&counters) {
+        for (queue, counters) in QUEUES.into_iter().zip(counters) {
             let ending = Ending {
                 dead_letters: numbers(&mut values(&format!("{queue}.dlq"), 0)?.iter()),
                 results: numbers(&mut results.iter().filter(|(_, result)| result["queue"] == queue)),
@@ -228,25 +236,26 @@ impl Campaign {
                 counters["totals"]
             ));
         }
-        lines.push(format!("trimmed state: {}", self.trimmed_records()?));
-        ensure!(
-            anomalies.is_empty(),
-            "{} anomalies:\n{}",
-            anomalies.len(),
-            anomalies[..anomalies.len().min(20)].join("\n")
-        );
-        Ok(format!("{} records; no anomaly\n{}", stored.len(), lines.join("\n")))
-    }
+        lines.push(format!("trimmed state: {}", trimmed_records(scene)?));
+        lines.push(format!("{} anomalies", anomalies.len()));
+        lines.extend(anomalies.iter().take(20).cloned());
+        self.statistics = Some(lines.join("\n"));
 
-    /// The records of `__queue_state` that checkpoints have replaced.
-    fn trimmed_records(&self) -> anyhow::Result<u64> {
-        let topic = self.scene.must(1, "GET", "/v1/topics/__queue_state", &Value::Null)?;
-        Ok(topic["partitions"].as_array().into_iter().flatten().filter_map(|it| it["earliest_offset"].as_u64()).sum())
+        ensure!(anomalies.is_empty(), "the history has {} anomalies", anomalies.len());
+        Ok(())
     }
 }
 
-fn join(nodes: &Nodes, threads: &mut Vec<JoinHandle<()>>) -> anyhow::Result<()> {
-    nodes.until("each request has a final answer", || threads.iter().all(JoinHandle::is_finished).then_some(()))?;
-    ensure!(threads.drain(..).all(|thread| thread.join().is_ok()), "a client has had a panic");
-    Ok(())
+fn counters(scene: &Scene) -> anyhow::Result<Vec<Value>> {
+    let of_queue = |queue| -> anyhow::Result<Value> {
+        let get = |rest| scene.must(1, "GET", &format!("/v1/queues/{queue}{rest}"), &Value::Null);
+        Ok(json!({"totals": get("")?["status"]["totals"], "positions": get("/positions")?}))
+    };
+    QUEUES.into_iter().map(of_queue).collect()
+}
+
+/// The records of `__queue_state` that checkpoints have replaced.
+fn trimmed_records(scene: &Scene) -> anyhow::Result<u64> {
+    let topic = scene.must(1, "GET", "/v1/topics/__queue_state", &Value::Null)?;
+    Ok(topic["partitions"].as_array().into_iter().flatten().filter_map(|it| it["earliest_offset"].as_u64()).sum())
 }

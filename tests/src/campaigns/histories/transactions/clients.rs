@@ -1,4 +1,4 @@
-//! The state that all clients of the campaign share, and the code that sends their requests to a node.
+//! The state that all clients of the workload share, and the code that sends their requests to a node.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::history::{Claim, History, Log, Question, Read, Record, Time};
+use super::history::{Claim, History, Log, Question, Read, Record, TABLE, TOPIC, Time};
 use crate::campaigns::histories::events::{BRIEF, Load};
 use crate::http::{Answer, Request, read_answer};
 use crate::live::Socket;
@@ -20,7 +20,7 @@ use crate::proxy::Random;
 
 /// The deadline of a transaction, and the time after which a client gives up on a node.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest pause of a client. It leaves time for several campaigns on two cores.
+/// The longest pause of a client. It leaves time for the other workloads on two cores.
 const PAUSE: Duration = Duration::from_millis(600);
 /// The pause before a request is repeated.
 pub(super) const BACKOFF: Duration = Duration::from_millis(100);
@@ -64,6 +64,14 @@ pub(super) struct Clients {
 }
 
 impl Load for Clients {
+    fn topic(&self) -> &'static str {
+        TOPIC
+    }
+
+    fn table(&self) -> &'static str {
+        TABLE
+    }
+
     fn avoid(&self, node: u8) {
         self.victim.store(node, Ordering::Relaxed);
     }

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use crate::campaigns::histories::events::{BRIEF, TABLE, TOPIC};
+use crate::campaigns::histories::events::BRIEF;
 
+pub(super) const TOPIC: &str = "transactions";
+pub(super) const TABLE: &str = "transactions-table";
 /// A record's value is the number of its transaction times this, plus the record's index in the transaction.
 const WRITES_MAX: usize = 100;
 /// The number of keys. With many keys, a wrong value stays the latest one until a reader sees it.

@@ -1,4 +1,4 @@
-//! Runs transactions and every kind of reader against a cluster while injecting one fault after another.
+//! The workload `transactions`: transactions and every kind of reader.
 //!
 //! Each record has a unique value that identifies its transaction. Each response to a reader makes a claim, such as
 //! "these offsets hold exactly these records". After the run, all outcomes and claims are compared with the final logs.
@@ -21,27 +21,27 @@ mod writers;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use self::check::Anomaly;
 use self::clients::{BACKOFF, Client, Clients, TIMEOUT};
-use self::history::{Claim, History, Log, Time, number};
+use self::history::{Claim, Log, Time, number};
 use self::kafka::Library;
 use self::readers::{FOLLOWERS, READERS, copying_group};
 use self::writers::{WORKERS, WRITERS};
-use super::events::{Event, Load as _, Scene};
+use super::events::{Event, Scene};
 use super::plan::Plan;
+use super::stages::{BadNetwork, Fault, Stages, Starter, join};
 use crate::nodes::Nodes;
-use crate::proxy::{Faults, Proxy, Random};
+use crate::proxy::{Proxy, Random};
 use crate::wait::poll;
 
 /// How long a transaction may hold up readers after a fault and its deadline.
@@ -51,9 +51,9 @@ const LATE: Duration = Duration::from_millis(1_500);
 /// The number of transactions for which the clients hurry before a fault, and after its begin.
 const BURST: usize = 20;
 
-struct Campaign {
-    scene: Scene<Clients>,
-    proxies: Vec<Proxy>,
+struct Transactions {
+    clients: Arc<Clients>,
+    network: BadNetwork,
     /// Empty in a run without Kafka's clients.
     libraries: Vec<Arc<Library>>,
     /// The client of the campaign's own thread.
@@ -61,75 +61,158 @@ struct Campaign {
     /// The threads that write input, and those that copy it.
     writers: Vec<JoinHandle<()>>,
     workers: Vec<JoinHandle<()>>,
+    /// Each of these ends a transaction that is open when the next fault begins.
+    held: Vec<Box<dyn FnOnce() + Send>>,
+    last_fault: Time,
     backup: TempDir,
-    happened: BTreeMap<Event, usize>,
+    /// `None` until the history is checked.
+    anomalies: Option<Vec<Anomaly>>,
 }
 
-/// Returns the tables of the run.
-///
-/// # Errors
-/// The cluster or a client does not recover, a client has done no work, or the history has anomalies. The error has the
-/// tables and the folder with the history.
-pub fn run(plan: &Plan) -> anyhow::Result<String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let libraries = if plan.has_kafka { kafka::libraries()? } else { Vec::new() };
-    let mut nodes = Nodes::new(plan.nodes)?;
-    let mut proxies =
-        runtime.block_on(nodes.proxies(Faults { late_answers: 2, ..Faults::every(10, LATE) }, plan.seed))?;
-    let addresses = proxies.iter().map(Proxy::address).collect();
-    if plan.has_kafka {
-        proxies.extend(runtime.block_on(kafka::prepare(&mut nodes, LATE, plan.seed))?);
+pub(super) fn prepare(nodes: &mut Nodes, plan: &Plan) -> anyhow::Result<Starter> {
+    let Plan { has_kafka, seed, .. } = *plan;
+    let libraries = if has_kafka { kafka::libraries()? } else { Vec::new() };
+    let mut network = BadNetwork::start(nodes, LATE, seed)?;
+    let proxies = network.proxies.iter().map(Proxy::address).collect();
+    if has_kafka {
+        network.proxies.extend(network.runtime.block_on(kafka::prepare(nodes, LATE, seed))?);
     }
 
-    let clients = |at| Arc::new(Clients { at, proxies: addresses, has_kafka: plan.has_kafka, ..Clients::default() });
-    let scene = plan.start(nodes, clients)?;
-    let mut campaign = Campaign {
-        client: Client::new(&scene.clients, &mut Random::stream(plan.seed, 1)),
-        scene,
-        proxies,
-        libraries,
-        writers: Vec::new(),
-        workers: Vec::new(),
-        backup: tempfile::tempdir()?,
-        happened: BTreeMap::new(),
-    };
-    campaign.create_topics()?;
+    Ok(Box::new(move |scene| {
+        let clients = Arc::new(Clients { at: scene.nodes.at, proxies, has_kafka, ..Clients::default() });
+        scene.add(Arc::clone(&clients))?;
 
-    campaign.writers = WRITERS.map(|work| campaign.start(work, true)).into();
-    campaign.workers = WORKERS.map(|work| campaign.start(work, false)).into();
-    READERS.into_iter().for_each(|work| drop(campaign.start(work, false)));
-    if plan.has_kafka {
-        campaign.start_kafka()?;
-    }
-
-    let suffered = campaign.suffer(plan);
-    let drained = campaign.drain();
-    campaign.scene.clients.has_ended.store(true, Ordering::Relaxed);
-    let ended = drained.and_then(|()| campaign.end_workers());
-    let read = campaign.read_logs();
-    campaign.judge(plan, suffered.and(ended).and(read))
+        let mut workload = Transactions {
+            client: Client::new(&clients, &mut Random::stream(seed, 1)),
+            clients,
+            network,
+            libraries,
+            writers: Vec::new(),
+            workers: Vec::new(),
+            held: Vec::new(),
+            last_fault: Time::now(),
+            backup: tempfile::tempdir()?,
+            anomalies: None,
+        };
+        workload.create_topics(scene)?;
+        workload.start_clients(scene)?;
+        Ok(Box::new(workload))
+    }))
 }
 
-impl Campaign {
-    fn create_topics(&mut self) -> anyhow::Result<()> {
-        let partitions = BTreeMap::from_iter(
-            self.scene.clients.complete().chain([Log::BRIEF]).map(|it| (it.topic, it.partition + 1)),
-        );
+impl Stages for Transactions {
+    /// The fault begins while the clients hurry, so that it meets transactions in each of their rounds. Half of the
+    /// faults also meet open transactions of the victim and of another coordinator. Those would hide stale reads.
+    fn before_fault(&mut self, scene: &Scene, Fault { event, victim, .. }: Fault) -> anyhow::Result<()> {
+        self.last_fault = Time::now();
+        let clients = &self.clients;
+        let count = || clients.history.lock().transactions.len();
+        let due = count() + BURST;
+        clients.hurry_until.store(due + BURST, Ordering::Relaxed);
+        scene.nodes.until("the clients hurry", || (count() >= due).then_some(()))?;
+
+        if self.client.one_in(2) || matches!(event, Event::LongAbsence | Event::TopicAgain) {
+            let other = scene.next(victim);
+            for (coordinator, commits) in [(other, false), (other, true), (victim, true)] {
+                let mut client = Client::new(clients, &mut self.client.random);
+                let Some(open) = writers::hold_open(&mut client, coordinator) else { continue };
+                let end = move || if commits { _ = client.commit(&open) } else { client.abort(&open) };
+                self.held.push(Box::new(end));
+            }
+        }
+
+        clients.hurry_until.store(count() + BURST, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn during_fault(&mut self) {
+        self.writers.extend(self.held.drain(..).map(spawn));
+    }
+
+    fn recover(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        let healed = Time::now();
+        self.settle(scene)?;
+        self.catch_up(scene)?;
+        self.kafka_progress(scene, healed)
+    }
+
+    fn drain(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        let idle = || report::idle(&self.clients.history.lock(), self.last_fault);
+        let worked = scene.nodes.until("each client has worked", || idle().is_empty().then_some(()));
+        let worked = worked.with_context(|| format!("these have done no work since the last fault: {:?}", idle()));
+
+        let drained = self.end_input(scene);
+        self.clients.has_ended.store(true, Ordering::Relaxed);
+        worked.and(drained.and_then(|()| self.end_workers(scene)))
+    }
+
+    fn check(&mut self, scene: &mut Scene) -> anyhow::Result<()> {
+        let read = self.read_logs(&scene.nodes);
+        let history = self.clients.history.lock();
+        self.anomalies = (!history.logs.is_empty()).then(|| check::anomalies(&history));
+
+        read?;
+        let count = self.anomalies.as_ref().map_or(0, Vec::len);
+        ensure!(count == 0, "the history has {count} anomalies");
+        Ok(())
+    }
+
+    fn report(&self) -> String {
+        let problems = self.clients.problems.lock().clone();
+        let history = self.clients.history.lock();
+        let conclusion = self.anomalies.as_ref().map(|found| report::anomalies(&history, found, 3));
+
+        let mut lines = vec![report::work(&history)];
+        lines.extend(self.network.proxies.iter().map(|proxy| format!("proxy: {}", proxy.counts())));
+        lines.push(format!("problems: {problems:?}\n"));
+        lines.push(conclusion.unwrap_or_else(|| "The history was NOT CHECKED.".to_owned()));
+        lines.join("\n")
+    }
+
+    fn save(&self, folder: &Path) -> anyhow::Result<()> {
+        let history = self.clients.history.lock();
+        let transactions = (0..history.transactions.len()).map(|number| history.describe(number) + "\n");
+        let reads = history.reads.iter().map(|read| {
+            let records = read.records.iter().map(|record| format!(" {}={}", record.offset, record.value));
+            format!("{read}{}\n", String::from_iter(records))
+        });
+        fs::write(folder.join("transactions.txt"), String::from_iter(transactions))?;
+        fs::write(folder.join("reads.txt"), String::from_iter(reads))?;
+
+        let found = self.anomalies.as_deref().unwrap_or_default();
+        Ok(fs::write(folder.join("anomalies.txt"), report::anomalies(&history, found, 1_000))?)
+    }
+}
+
+impl Transactions {
+    fn create_topics(&self, scene: &Scene) -> anyhow::Result<()> {
+        let partitions = BTreeMap::from_iter(self.clients.complete().map(|it| (it.topic, it.partition + 1)));
         for (topic, count) in partitions {
             // Short segments put transactions and their markers into different files.
             let body = json!({"partitions": count, "config": {"segment.ms": "10000"}});
-            self.scene.must(1, "PUT", &format!("/v1/topics/{topic}"), &body)?;
+            scene.must(1, "PUT", &format!("/v1/topics/{topic}"), &body)?;
         }
 
         let start = json!({"offsets": [{"topic": Log::SIDE.topic, "partition": 0, "next_offset": 0}]});
-        self.scene.must(1, "PUT", &format!("/v1/groups/{}/offsets", copying_group(Log::SIDE)), &start)?;
-        self.scene.nodes.same_metadata()
+        scene.must(1, "PUT", &format!("/v1/groups/{}/offsets", copying_group(Log::SIDE)), &start)?;
+        scene.nodes.same_metadata()
     }
 
-    fn start_kafka(&mut self) -> anyhow::Result<()> {
+    fn start_clients(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        let started = Time::now();
+        self.writers = WRITERS.map(|work| self.start(work, true)).into();
+        self.workers = WORKERS.map(|work| self.start(work, false)).into();
+        READERS.into_iter().for_each(|work| drop(self.start(work, false)));
+        if self.clients.has_kafka {
+            self.start_kafka(scene)?;
+        }
+        self.kafka_progress(scene, started)
+    }
+
+    fn start_kafka(&mut self, scene: &Scene) -> anyhow::Result<()> {
         let start = Log::RELAY.map(|log| json!({"topic": log.topic, "partition": log.partition, "next_offset": 0}));
         let offsets = format!("/v1/groups/{}/offsets", copying_group(Log::RELAY[0]));
-        self.scene.must(1, "PUT", &offsets, &json!({"offsets": start}))?;
+        scene.must(1, "PUT", &offsets, &json!({"offsets": start}))?;
 
         let feeder = self.start(kafka::feed, true);
         self.writers.push(feeder);
@@ -147,9 +230,9 @@ impl Campaign {
     }
 
     /// Waits until each workload of Kafka's clients has committed since then.
-    fn kafka_progress(&self, since: Time) -> anyhow::Result<()> {
-        let idle = || kafka::idle(&self.libraries, &self.scene.clients.history.lock(), since);
-        let has_worked = self.scene.nodes.until("Kafka's clients have worked", || idle().is_empty().then_some(()));
+    fn kafka_progress(&self, scene: &Scene, since: Time) -> anyhow::Result<()> {
+        let idle = || kafka::idle(&self.libraries, &self.clients.history.lock(), since);
+        let has_worked = scene.nodes.until("Kafka's clients have worked", || idle().is_empty().then_some(()));
         has_worked.with_context(|| format!("these have done no work since {since:?}: {:?}", idle()))
     }
 
@@ -158,7 +241,7 @@ impl Campaign {
         work: impl Fn(&mut Client) -> Option<()> + Send + 'static,
         writes_input: bool,
     ) -> JoinHandle<()> {
-        let mut client = Client::new(&self.scene.clients, &mut self.client.random);
+        let mut client = Client::new(&self.clients, &mut self.client.random);
         spawn(move || {
             while client.writes_input() || client.is_running() && !writes_input {
                 client.pause();
@@ -167,63 +250,10 @@ impl Campaign {
         })
     }
 
-    fn suffer(&mut self, plan: &Plan) -> anyhow::Result<()> {
-        let clients = Arc::clone(&self.scene.clients);
-        let mut last_begin = Time::now();
-        self.scene.progress()?;
-        self.kafka_progress(last_begin)?;
-
-        for event in plan.schedule(&self.scene) {
-            let victim = self.scene.any_node();
-            self.scene.must(victim, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
-            last_begin = Time::now();
-            self.happen(event, victim)?;
-            *self.happened.entry(event).or_default() += 1;
-
-            clients.avoid(0);
-            self.scene.note("the cluster is healthy");
-            let healed = Time::now();
-            self.settle()?;
-            self.catch_up()?;
-            self.kafka_progress(healed)?;
-        }
-
-        let idle = || report::idle(&clients.history.lock(), last_begin);
-        let has_worked = self.scene.nodes.until("each client has worked", || idle().is_empty().then_some(()));
-        has_worked.with_context(|| format!("these have done no work since the last fault: {:?}", idle()))
-    }
-
-    /// The fault begins while the clients hurry, so that it meets transactions in each of their rounds. Half of the
-    /// faults also meet open transactions of the victim and of another coordinator. Those would hide stale reads.
-    fn happen(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
-        let clients = Arc::clone(&self.scene.clients);
-        let count = || clients.history.lock().transactions.len();
-        let due = count() + BURST;
-        clients.hurry_until.store(due + BURST, Ordering::Relaxed);
-        self.scene.nodes.until("the clients hurry", || (count() >= due).then_some(()))?;
-
-        let mut held = Vec::new();
-        if self.client.one_in(2) || matches!(event, Event::LongAbsence | Event::TopicAgain) {
-            let other = self.scene.next(victim);
-            for (coordinator, commits) in [(other, false), (other, true), (victim, true)] {
-                let mut client = Client::new(&clients, &mut self.client.random);
-                let Some(open) = writers::hold_open(&mut client, coordinator) else { continue };
-                held.push(move || if commits { _ = client.commit(&open) } else { client.abort(&open) });
-            }
-        }
-
-        clients.hurry_until.store(count() + BURST, Ordering::Relaxed);
-        self.scene.begin(event, victim)?;
-        clients.avoid(victim);
-        self.writers.extend(held.into_iter().map(spawn));
-        self.scene.outlast(event, victim)
-    }
-
     /// Waits until all transactions have ended that are in the logs now.
-    fn settle(&self) -> anyhow::Result<()> {
-        let offsets =
-            |log: Log| self.scene.must(self.client.node, "GET", &format!("{}/offsets", log.path()), &Value::Null);
-        let logs = self.scene.clients.complete().chain([Log::TABLE, Log::BRIEF]);
+    fn settle(&self, scene: &Scene) -> anyhow::Result<()> {
+        let offsets = |log: Log| scene.must(self.client.node, "GET", &format!("{}/offsets", log.path()), &Value::Null);
+        let logs = self.clients.complete().chain([Log::TABLE, Log::BRIEF]);
         let ends =
             logs.map(|log| Ok((log, number(&offsets(log)?["latest_offset"])))).collect::<anyhow::Result<Vec<_>>>()?;
 
@@ -238,7 +268,7 @@ impl Campaign {
                 }
                 (stable >= high_watermark).then_some(())
             });
-            self.scene.clients.saw(question, log, Claim::Settled { high_watermark, stable }, Vec::new());
+            self.clients.saw(question, log, Claim::Settled { high_watermark, stable }, Vec::new());
             ensure!(
                 stable >= high_watermark,
                 "{log} hangs at {stable}; open: {:?}",
@@ -250,11 +280,11 @@ impl Campaign {
 
     /// Waits until the followers and workers have all records so far, and reads each replica of the compacted topic. A
     /// later fault could hide a client that hangs, or pending offsets.
-    fn catch_up(&mut self) -> anyhow::Result<()> {
-        let nodes = &self.scene.nodes;
+    fn catch_up(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        let nodes = &scene.nodes;
         let client = &mut self.client;
         let last = |log| nodes.until("the last record is read", || readers::tail(client, log, 1)?.pop());
-        let inputs = self.scene.clients.complete().filter(|log| log.is_input());
+        let inputs = self.clients.complete().filter(|log| log.is_input());
         let lasts = Vec::from_iter(inputs.map(|log| (log, last(log))));
         let followers = FOLLOWERS.into_iter().chain(self.libraries.iter().map(|library| library.reader));
         for (log, last) in lasts {
@@ -281,94 +311,40 @@ impl Campaign {
     }
 
     /// Ends the input, and waits until all of it is read and copied.
-    fn drain(&mut self) -> anyhow::Result<()> {
-        self.scene.stall = None;
-        self.proxies.iter().for_each(|proxy| proxy.set_faults(Faults::default()));
-        self.scene.clients.has_input_ended.store(true, Ordering::Relaxed);
-        self.scene.clients.hurry_until.store(0, Ordering::Relaxed);
-        join(&self.scene.nodes, &mut self.writers)?;
-        self.settle()?;
-        self.catch_up()?;
+    fn end_input(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        self.network.heal();
+        self.clients.has_input_ended.store(true, Ordering::Relaxed);
+        self.clients.hurry_until.store(0, Ordering::Relaxed);
+        join(&scene.nodes, &mut self.writers)?;
+        self.settle(scene)?;
+        self.catch_up(scene)?;
 
         for group in ["reader".to_owned(), copying_group(Log::MAIN[0]), copying_group(Log::SIDE)] {
-            self.scene.nodes.shows(1, &format!("/v1/groups/{group}/lag"), |lag| lag["records"] == 0)?;
+            scene.nodes.shows(1, &format!("/v1/groups/{group}/lag"), |lag| lag["records"] == 0)?;
         }
         Ok(())
     }
 
     /// Checks that nothing stays open. A group with pending offsets cannot be deleted.
-    fn end_workers(&mut self) -> anyhow::Result<()> {
-        join(&self.scene.nodes, &mut self.workers)?;
-        self.settle()?;
-        self.scene.nodes.shows(1, "/v1/transactions", |list| list["items"] == json!([]))?;
-        for log in self.scene.clients.complete().filter(|log| log.is_input() && log.partition == 0) {
-            self.scene.must(1, "DELETE", &format!("/v1/groups/{}", copying_group(log)), &Value::Null)?;
+    fn end_workers(&mut self, scene: &Scene) -> anyhow::Result<()> {
+        join(&scene.nodes, &mut self.workers)?;
+        self.settle(scene)?;
+        scene.nodes.shows(1, "/v1/transactions", |list| list["items"] == json!([]))?;
+        for log in self.clients.complete().filter(|log| log.is_input() && log.partition == 0) {
+            scene.must(1, "DELETE", &format!("/v1/groups/{}", copying_group(log)), &Value::Null)?;
         }
         Ok(())
     }
 
     /// Reads the complete logs through each node. A node reads from its own replica.
-    fn read_logs(&mut self) -> anyhow::Result<()> {
-        let nodes = &self.scene.nodes;
+    fn read_logs(&mut self, nodes: &Nodes) -> anyhow::Result<()> {
         for node in nodes.ids() {
-            ensure!(!nodes.log(node).contains("panicked"), "node {node} has had a panic");
             self.client.node = node;
             let read =
                 |log| nodes.until(&format!("{log} is read"), || readers::fetch_all(&self.client, "replica", log));
-            let logs = self.scene.clients.complete().map(|log| Ok((log, read(log)?))).collect::<anyhow::Result<_>>()?;
-            self.scene.clients.history.lock().logs = logs;
+            let logs = self.clients.complete().map(|log| Ok((log, read(log)?))).collect::<anyhow::Result<_>>()?;
+            self.clients.history.lock().logs = logs;
         }
         Ok(())
     }
-
-    fn judge(&self, plan: &Plan, ran: anyhow::Result<()>) -> anyhow::Result<String> {
-        let problems = self.scene.clients.problems.lock().clone();
-        let history = self.scene.clients.history.lock();
-        let found = (!history.logs.is_empty()).then(|| check::anomalies(&history));
-        let conclusion = found.as_ref().map(|found| report::anomalies(&history, found, 3));
-        let found = found.unwrap_or_default();
-
-        let mut lines = vec![report::work(&history), format!("events: {:?}", self.happened)];
-        let skipped = plan.skipped(&self.scene);
-        lines.extend(
-            (!skipped.is_empty()).then(|| format!("SKIPPED, because this machine cannot do them: {skipped:?}")),
-        );
-        lines.extend(self.proxies.iter().map(|proxy| format!("proxy: {}", proxy.counts())));
-        lines.push(format!("problems: {problems:?}\n"));
-        lines.push(conclusion.unwrap_or_else(|| "The history was NOT CHECKED.".to_owned()));
-        if ran.is_err() || !found.is_empty() || plan.keeps_files {
-            let folder = self.keep(&history, &found)?;
-            lines.push(format!("SEED={}. The history, the logs and the data are in {}", plan.seed, folder.display()));
-        }
-
-        let tables = lines.join("\n");
-        ran.map_err(|error| anyhow!("{error:#}\n{tables}"))?;
-        ensure!(found.is_empty(), "the history has {} anomalies\n{tables}", found.len());
-        Ok(tables)
-    }
-
-    fn keep(&self, history: &History, found: &[Anomaly]) -> anyhow::Result<PathBuf> {
-        let folder = self.scene.keep()?;
-        let transactions = (0..history.transactions.len()).map(|number| history.describe(number) + "\n");
-        let reads = history.reads.iter().map(|read| {
-            let records = read.records.iter().map(|record| format!(" {}={}", record.offset, record.value));
-            format!("{read}{}\n", String::from_iter(records))
-        });
-        fs::write(folder.join("transactions.txt"), String::from_iter(transactions))?;
-        fs::write(folder.join("reads.txt"), String::from_iter(reads))?;
-        fs::write(folder.join("anomalies.txt"), report::anomalies(history, found, 1_000))?;
-
-        for node in self.scene.nodes.ids() {
-            // The node may remove a file during the copy, so the status is ignored.
-            let copy = folder.join(format!("data-{node}"));
-            Command::new("cp").args(["-a", "--sparse=always"]).arg(self.scene.nodes.data(node)).arg(copy).status()?;
-        }
-        Ok(folder)
-    }
-}
-
-fn join(nodes: &Nodes, threads: &mut Vec<JoinHandle<()>>) -> anyhow::Result<()> {
-    nodes.until("each request has a final answer", || threads.iter().all(JoinHandle::is_finished).then_some(()))?;
-    ensure!(threads.drain(..).all(|thread| thread.join().is_ok()), "a client has had a panic");
-    Ok(())
 }

@@ -9,8 +9,7 @@ use kafka_protocol::records::RecordBatchDecoder;
 use serde_json::{Value, json};
 
 use super::clients::{Client, Route, TIMEOUT, request};
-use super::history::{Claim, Log, Question, Record, Time, items, number};
-use crate::campaigns::histories::events::TOPIC;
+use super::history::{Claim, Log, Question, Record, TOPIC, Time, items, number};
 use crate::http::Request;
 use crate::live::Stream;
 

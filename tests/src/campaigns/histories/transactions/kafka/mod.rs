@@ -54,7 +54,7 @@ pub(super) async fn prepare(nodes: &mut Nodes, late: Duration, seed: u64) -> any
         let proxy = Proxy::start(nodes.at.kafka(node), seed.wrapping_sub(node.into())).await?;
         // Only a client repeats a request of this protocol.
         proxy.set_faults(Faults { duplicated: 0, late_copies: 0, late_requests: 10, ..Faults::every(3, late) });
-        nodes.set(node, "advertised.listeners", &format!("KAFKA://{}", proxy.address()));
+        nodes.advertise(node, &format!("KAFKA://{}", proxy.address()));
         proxies.push(proxy);
     }
     Ok(proxies)

@@ -1,4 +1,5 @@
 //! Detects stale reads: keeps changing state that a node could serve out of date, and continuously queries every node.
+//! It also checks that no term has two active controllers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::clients::{Clients, Outage};
-use super::events::{TABLE, time_of_day};
+use super::clients::{Clients, Outage, TABLE};
+use crate::campaigns::histories::events::time_of_day;
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
@@ -28,6 +29,8 @@ struct Facts {
     commits: BTreeMap<Instant, u64>,
     /// The headers `Authorization` of keys.
     revoked: BTreeMap<Instant, &'static str>,
+    /// The node that has called itself the active controller, by term.
+    controllers: BTreeMap<u64, u8>,
 }
 
 /// The latest of the facts that a response must include if it was asked for at `asked`.
@@ -108,6 +111,8 @@ impl StaleReadProbe {
         let at = self.clients.at;
         while self.clients.is_writing.load(Ordering::Relaxed) {
             sleep(PAUSE);
+            self.check_controller(node);
+
             let end = due(&self.facts.lock().ends, Instant::now());
             let seen = get(at, &format!("/v1/topics/{TABLE}"))
                 .and_then(|topic| topic["partitions"][0]["latest_offset"].as_u64());
@@ -139,6 +144,16 @@ impl StaleReadProbe {
                 is_wrong.map(|is_wrong| is_wrong.then(|| "healthy, although an online node is away".to_owned())),
             );
         }
+    }
+
+    fn check_controller(&self, node: u8) -> Option<()> {
+        let quorum = call(self.clients.at, node, "GET", "/v1/cluster/quorum", &Value::Null)?;
+        let term = quorum["term"].as_u64().filter(|_| quorum["role"] == "leader" && quorum["controller"] == node)?;
+        let first = *self.facts.lock().controllers.entry(term).or_insert(node);
+        if first != node {
+            self.clients.history().wrong_answers.push(format!("term {term} has the controllers {first} and {node}"));
+        }
+        Some(())
     }
 
     /// Takes the result of a check, if there was a response and a fact. The result is what was out of date.

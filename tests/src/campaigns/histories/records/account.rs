@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::check::{Anomaly, History, KINDS, Outcome};
 use super::clients::{READERS, WRITERS};
-use super::events::Event;
 use crate::campaigns::failover::percentiles;
+use crate::campaigns::histories::events::Event;
 
 /// The upper ends of the histogram's buckets in ms. One more bucket has the longer pauses.
 const BUCKETS: [u128; 6] = [100, 300, 1_000, 3_000, 10_000, 30_000];
@@ -22,10 +22,9 @@ pub(super) struct Situation {
 
 /// The result of a run.
 #[derive(Debug, Default)]
-pub struct Account {
+pub(super) struct Account {
     /// The longest time without an acknowledgement, for each partition and round.
     pub(super) pauses: BTreeMap<Situation, Vec<Duration>>,
-    pub(super) skipped: Vec<Event>,
     pub(super) history: History,
     /// How often each reader has joined, or has got records on a new connection.
     pub(super) starts: BTreeMap<&'static str, u64>,
@@ -92,9 +91,6 @@ impl fmt::Display for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_pauses(f)?;
         self.write_operations(f)?;
-        if !self.skipped.is_empty() {
-            writeln!(f, "\nSKIPPED, because no image can be mounted: {:?}", self.skipped)?;
-        }
         let Some(anomalies) = &self.anomalies else { return write!(f, "\nThe history was NOT CHECKED.") };
         write!(f, "\n| anomaly | count | meaning |\n|---|---|---|")?;
         let of = |kind| anomalies.iter().filter(move |(found, _)| *found == kind);

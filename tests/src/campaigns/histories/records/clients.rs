@@ -12,12 +12,14 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use super::check::{History, Outcome, Write};
-use super::events::{Load, TOPIC};
+use crate::campaigns::histories::events::Load;
 use crate::http::{Answer, Request, read_answer};
 use crate::live::{Socket, Stream};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
+pub(super) const TOPIC: &str = "records";
+pub(super) const TABLE: &str = "records-table";
 pub(super) const PARTITIONS: usize = 3;
 pub(super) const PRODUCER: &str = "producer";
 pub(super) const WRITERS: [&str; 3] = ["with keys", "once", PRODUCER];
@@ -45,7 +47,7 @@ pub(super) struct Clients {
     /// For each partition, when its writer with keys was acknowledged.
     acknowledged: Mutex<[Vec<Instant>; PARTITIONS]>,
     /// The node that the writers with keys do not call, so that their pauses are those of the cluster.
-    pub(super) avoided: AtomicU8,
+    avoided: AtomicU8,
     pub(super) outage: Mutex<Option<Outage>>,
     pub(super) is_writing: AtomicBool,
     pub(super) is_reading: AtomicBool,
@@ -54,6 +56,14 @@ pub(super) struct Clients {
 }
 
 impl Load for Clients {
+    fn topic(&self) -> &'static str {
+        TOPIC
+    }
+
+    fn table(&self) -> &'static str {
+        TABLE
+    }
+
     fn avoid(&self, node: u8) {
         self.avoided.store(node, Ordering::Relaxed);
     }

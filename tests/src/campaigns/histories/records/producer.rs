@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use tidegate_client::{Client, NewRecord, Producer, RequestHeaders};
-use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 use super::check::Outcome;
-use super::clients::{Clients, PARTITIONS, PAUSE, PRODUCER};
-use super::events::TOPIC;
+use super::clients::{Clients, PARTITIONS, PAUSE, PRODUCER, TOPIC};
+use crate::campaigns::histories::stages::BadNetwork;
 use crate::nodes::Nodes;
-use crate::proxy::{Faults, Proxy};
 
 /// How long the producer waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,36 +24,34 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) struct Proxied {
     producer: Option<Producer>,
     sending: Option<JoinHandle<()>>,
-    proxies: Vec<Proxy>,
-    runtime: Runtime,
+    network: BadNetwork,
 }
 
 impl Proxied {
     /// Starts the proxies. The nodes advertise them from their next start on, so the producer learns no other address.
     pub(super) fn new(nodes: &mut Nodes, seed: u64) -> anyhow::Result<Self> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let proxies = runtime.block_on(nodes.proxies(Faults { late_answers: 2, ..Faults::every(10, LATE) }, seed))?;
-        for (node, proxy) in nodes.ids().into_iter().zip(&proxies) {
-            nodes.set(node, "advertised.listeners", &format!("CLIENT://{}", proxy.address()));
+        let network = BadNetwork::start(nodes, LATE, seed)?;
+        for (node, proxy) in nodes.ids().into_iter().zip(&network.proxies) {
+            nodes.advertise(node, &format!("CLIENT://{}", proxy.address()));
         }
-        Ok(Self { producer: None, sending: None, proxies, runtime })
+        Ok(Self { producer: None, sending: None, network })
     }
 
     pub(super) fn start(&mut self, clients: &Arc<Clients>) -> anyhow::Result<()> {
-        let mut builder = self.proxies[1..]
+        let mut builder = self.network.proxies[1..]
             .iter()
-            .fold(Client::builder(&self.proxies[0].url()), |all, proxy| all.server(&proxy.url()));
+            .fold(Client::builder(&self.network.proxies[0].url()), |all, proxy| all.server(&proxy.url()));
         if let Some(value) = clients.at.authorization {
             let mut headers = RequestHeaders::default();
             headers.set("authorization", value)?;
             builder = builder.headers(headers);
         }
-        let producer = self.runtime.block_on(async {
+        let producer = self.network.runtime.block_on(async {
             let producer = builder.build()?.producer().idempotent(true).max_in_flight(5).request_timeout(TIMEOUT);
             producer.delivery_timeout(DELIVERY_TIMEOUT).max_block(DELIVERY_TIMEOUT).retry_backoff(PAUSE).build()
         })?;
 
-        self.sending = Some(self.runtime.spawn(send(producer.clone(), Arc::clone(clients))));
+        self.sending = Some(self.network.runtime.spawn(send(producer.clone(), Arc::clone(clients))));
         self.producer = Some(producer);
         Ok(())
     }
@@ -71,14 +67,16 @@ impl Proxied {
     /// Requests have gone past the proxies.
     pub(super) fn counts(&self) -> anyhow::Result<String> {
         let metrics = self.producer.as_ref().context("the producer has not started")?.metrics();
-        let answers: u64 = self.proxies.iter().map(|proxy| proxy.counts().answers).sum();
+        let answers: u64 = self.network.proxies.iter().map(|proxy| proxy.counts().answers).sum();
         ensure!(
             answers >= metrics.batches,
             "{} batches were acknowledged, but the proxies have passed {answers} answers",
             metrics.batches
         );
-        let proxies: String =
-            (1..).zip(&self.proxies).map(|(node, proxy)| format!("\nproxy {node}: {}", proxy.counts())).collect();
+        let proxies: String = (1..)
+            .zip(&self.network.proxies)
+            .map(|(node, proxy)| format!("\nproxy {node}: {}", proxy.counts()))
+            .collect();
         Ok(format!(
             "producer: batches={} requests={} retries={}{proxies}",
             metrics.batches, metrics.requests, metrics.retries
