@@ -124,7 +124,7 @@ impl PartitionLog {
     /// Saves the producer state if the log has grown by at least the size of the state file. This way, saving never
     /// writes more than the appends do, however small the segments are. The log must be synced.
     pub(super) fn save_grown_producers(&mut self) {
-        self.write_abort_indexes();
+        let _ = self.write_abort_indexes();
         if self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64 {
             self.save_producers();
         }
@@ -139,35 +139,36 @@ impl PartitionLog {
 
     /// Saves the producer state as of the log end offset. Returns whether it is on disk. The log must be synced.
     pub(super) fn save_producers(&mut self) -> bool {
+        self.try_save_producers().is_ok()
+    }
+
+    fn try_save_producers(&mut self) -> Result<(), Error> {
         let end = self.log_end;
         assert!(self.synced_end == end, "the saved state is never ahead of the log");
         if self.producer_files.saved == Some(end) || end == Offset::ZERO {
-            return true;
+            return Ok(());
         }
-        if !self.write_abort_indexes()
-            || !self.write_producer_file(state_file::SUFFIX, &state_file::encode(&self.producers))
-        {
-            return false;
-        }
+
+        self.write_abort_indexes()?;
+        self.write_producer_file(state_file::SUFFIX, &state_file::encode(&self.producers))?;
         self.producer_files.bytes_since_saved = 0;
         if let Some(older) = self.producer_files.saved.replace(end) {
             self.remove_producer_file(older, state_file::SUFFIX);
         }
-        true
+        Ok(())
     }
 
-    /// Saves the producer state before the segments below `end` are removed. Returns false if saving failed, in which
-    /// case the segments must be kept.
+    /// Saves the producer state before the segments below `end` are removed.
     ///
     /// # Errors
-    /// Same as [`PartitionLog::sync`].
-    pub(super) fn save_producers_below(&mut self, end: Offset) -> Result<bool, Error> {
+    /// [`Error::Io`] if the state could not be written, and the errors of [`PartitionLog::sync`].
+    pub(super) fn save_producers_below(&mut self, end: Offset) -> Result<(), Error> {
         if self.producer_files.saved.is_some_and(|kept| kept >= end) {
-            return Ok(true);
+            return Ok(());
         }
         // Sync first, because after a power cut a state file beyond the log end offset would be ignored.
         self.sync()?;
-        Ok(self.save_producers())
+        self.try_save_producers()
     }
 
     /// Writes a producer snapshot in Kafka's format at the log end offset. The log must be synced.
@@ -177,7 +178,7 @@ impl PartitionLog {
             return;
         }
         let bytes = kafka_snapshot::encode(&self.producers);
-        if self.write_producer_file(kafka_snapshot::SUFFIX, &bytes) {
+        if self.write_producer_file(kafka_snapshot::SUFFIX, &bytes).is_ok() {
             for unaligned in std::mem::take(&mut self.producer_files.unaligned) {
                 self.remove_producer_file(unaligned, kafka_snapshot::SUFFIX);
             }
@@ -186,12 +187,12 @@ impl PartitionLog {
         }
     }
 
-    fn write_producer_file(&self, suffix: &'static str, bytes: &[u8]) -> bool {
+    fn write_producer_file(&self, suffix: &'static str, bytes: &[u8]) -> Result<(), Error> {
         let path = self.directory.join(file_name(self.log_end, suffix));
         let written = write_atomically(self.disk.io.as_ref(), &path, bytes);
         written
             .inspect_err(|error| tracing::warn!(path = %path.display(), %error, "could not save the producer state"))
-            .is_ok()
+            .map_err(Error::io("write", &path))
     }
 
     fn remove_producer_file(&self, at: Offset, suffix: &'static str) {
@@ -254,7 +255,7 @@ impl PartitionLog {
         self.producer_files.snapshot = snapshots.last().copied().filter(|at| *at == self.log_end);
         self.producer_files.unaligned =
             snapshots.into_iter().filter(|at| segments.iter().all(|segment| segment.base != *at)).collect();
-        self.write_abort_indexes();
+        let _ = self.write_abort_indexes();
         if is_rebuilt {
             self.save_producers_again();
         } else if read_bytes > MANIFEST_INTERVAL_BYTES {

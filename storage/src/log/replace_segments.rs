@@ -90,8 +90,9 @@ impl PartitionLog {
         if !has_all {
             return Ok(None);
         }
-        if !self.save_producers_below(segments[at + replaces.len()].base)? {
-            return Ok(None);
+        match self.save_producers_below(segments[at + replaces.len()].base) {
+            Err(Error::Io { .. }) => return Ok(None),
+            saved => saved?,
         }
         let has_aborts = self.shared.transactions.read().indexes.range(..manifest_entry.end).next().is_some();
         if has_aborts {

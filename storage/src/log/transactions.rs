@@ -45,11 +45,13 @@ impl PartitionLog {
         self.producer_files.stale_indexes.extend(std::mem::replace(&mut transactions.indexes, kept).into_keys());
     }
 
-    /// Brings each segment's aborted transaction index (`.txnindex`) up to date, and returns whether that succeeded.
-    /// The log must be synced.
-    pub(super) fn write_abort_indexes(&mut self) -> bool {
+    /// Brings each segment's aborted transaction index (`.txnindex`) up to date. The log must be synced.
+    ///
+    /// # Errors
+    /// [`Error::Io`], which is also logged.
+    pub(super) fn write_abort_indexes(&mut self) -> Result<(), Error> {
         let written = self.try_write_abort_indexes();
-        written.inspect_err(|error| tracing::warn!(%error, "could not write the aborted transaction index")).is_ok()
+        written.inspect_err(|error| tracing::warn!(%error, "could not write the aborted transaction index"))
     }
 
     fn try_write_abort_indexes(&mut self) -> Result<(), Error> {

@@ -74,16 +74,19 @@ impl PartitionLog {
     /// to free space. A crash may then lose that state.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full or the process is out of file descriptors; the log start offset is unchanged,
-    /// and the log remains writable. After any other error, the log rejects writes. In both cases the log may start at
-    /// `to` after a restart.
+    /// [`Error::Io`] if the disk is full, the process is out of file descriptors, or the producer state cannot be saved;
+    /// the log start offset is unchanged, and the log remains writable. After any other error, the log rejects writes.
+    /// In both cases the log may start at `to` after a restart.
     pub fn trim_to(&mut self, to: Offset) -> Result<RemovedSegments, Error> {
         assert!(to <= self.log_end, "a trim ends within the log");
         self.check_poison()?;
         let start = to.max(self.log_start());
         let segments = self.shared.segments.load_full();
         if let Some(last) = trimmed_count(segments.len(), |i| segments[i].base, start).checked_sub(1) {
-            self.save_producers_below(segments[last + 1].base)?;
+            match self.save_producers_below(segments[last + 1].base) {
+                Err(error) if error.code() == ErrorCode::StorageFull => {}
+                saved => saved?,
+            }
         }
         if to > self.log_start() {
             self.raise_log_start(to)?;

@@ -63,8 +63,8 @@ pub enum FaultKind {
 
 use FaultKind::*;
 
-/// The files that [`FileErrors`] affects, and the operations that may fail. Writes of the producer state
-/// (`.idempotency`, `.txnindex`) and of `sync-failed` are left out, because a crash after their failure may lose data.
+/// The files that [`FileErrors`] affects, and the operations that may fail. Two cases are left out, because
+/// they are documented to lose data in a crash: no space for the producer state, and a failure to write `sync-failed`.
 const FAILING_FILES: &[(&str, &[Access])] = {
     use Access::*;
     const ALL: &[Access] = &[Read, Create, Write, Sync, Rename];
@@ -74,8 +74,9 @@ const FAILING_FILES: &[(&str, &[Access])] = {
         (".log.swap", &[Rename]),
         (".index", &[Read, Create, Remove]),
         (".snapshot", &[Read, Create, Remove]),
-        (".idempotency", &[Read, Remove]),
-        (".txnindex", &[Read]),
+        (".idempotency", &[Read, Sync, Rename, Remove]),
+        (".txnindex", &[Read, Sync, Rename]),
+        ("truncation-producers", &[Read, Create, Sync, Remove]),
         ("segment-checkpoint", ALL),
         ("leader-epoch-checkpoint", ALL),
         ("truncation-checkpoint", &[Create, Remove]),

@@ -85,6 +85,21 @@ fn a_trim_keeps_the_producers() {
     }
 }
 
+/// If an I/O error keeps a trim from saving the producer state, the trim deletes no segment.
+#[test]
+fn a_trim_that_cannot_save_the_producers_fails() {
+    for keys in 1..60 {
+        let disk = Faulty::new();
+        let mut log = of_keys(&disk, keys);
+        log.sync().unwrap();
+        let failure = Failure { on: Some(Operation::Create), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+
+        let trimmed = log.trim_to(log.log_end()).and_then(RemovedSegments::remove);
+        assert_all_known(&disk.after_crash(Crash::LoseAll), keys, &format!("{keys} keys, {trimmed:?}"));
+    }
+}
+
 /// A truncation keeps the idempotency keys of deleted records, even if it empties the log or a crash interrupts it. It
 /// never keeps the key of a record that it removes.
 #[test]
