@@ -65,23 +65,26 @@ impl PartitionLog {
     }
 
     /// Prepares a truncation by saving the producer state of the batches below `end` in a file that the truncation does
-    /// not remove. With `None`, only removes such a file, which may describe records that are about to be truncated.
+    /// not remove.
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub(super) fn set_producers_aside(&mut self, end: Option<Offset>) -> Result<(), Error> {
-        let io = self.disk.io.as_ref();
-        let path = self.directory.join(SET_ASIDE_FILE);
+    pub(super) fn set_producers_aside(&mut self, end: Offset) -> Result<(), Error> {
         let mut kept = ProducerState::new(self.config.keys, self.now);
-
-        if end.is_some_and(|end| kept.adopt(&self.producers, end)) {
-            self.producer_files.is_set_aside = true;
-            return write_atomically(io, &path, &state_file::encode(&kept)).map_err(Error::io("write", &path));
+        if !kept.adopt(&self.producers, end) {
+            return self.remove_producers_set_aside();
         }
-        self.remove_producers_set_aside()
+
+        let path = self.directory.join(SET_ASIDE_FILE);
+        self.producer_files.is_set_aside = true;
+        write_atomically(self.disk.io.as_ref(), &path, &state_file::encode(&kept)).map_err(Error::io("write", &path))
     }
 
-    fn remove_producers_set_aside(&mut self) -> Result<(), Error> {
+    /// Removes the file of an earlier truncation, which may describe records that are about to be truncated.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(super) fn remove_producers_set_aside(&mut self) -> Result<(), Error> {
         if self.producer_files.is_set_aside {
             let io = self.disk.io.as_ref();
             remove_if_there(io, &self.directory.join(SET_ASIDE_FILE))?;
@@ -278,10 +281,12 @@ impl PartitionLog {
             let of = |suffix| parse_file_name_of(&entry.name, suffix);
             self.producer_files.stale_indexes.extend(of(INDEX_SUFFIX));
             self.producer_files.is_set_aside |= entry.name == SET_ASIDE_FILE;
+            let is_temporary = of("idempotency.tmp").or(of("snapshot.tmp")).or(of("txnindex.tmp")).is_some()
+                || entry.name.strip_suffix(".tmp") == Some(SET_ASIDE_FILE);
             match (of(state_file::SUFFIX), of(kafka_snapshot::SUFFIX)) {
                 (Some(at), _) if at <= self.log_end => saved.push(at),
                 (_, Some(at)) if at <= self.log_end => snapshots.push(at),
-                (None, None) if of("idempotency.tmp").or(of("snapshot.tmp")).or(of("txnindex.tmp")).is_none() => {}
+                (None, None) if !is_temporary => {}
                 _ => {
                     remove_if_there(io, &self.directory.join(&entry.name))?;
                     has_removed = true;

@@ -57,10 +57,8 @@ impl PartitionLog {
         let kept = if end > self.log_start() { kept } else { KeptPart::default() };
         let last = kept.last.as_ref().map(|last| KeptSegment { base: last.shared().base, bytes: last.bytes() });
 
-        // The producer state file is the only source for deleted batches. The truncation removes that file if it lies
-        // beyond the new end, or if no record remains.
-        let removes_state_file = last.is_none() || self.producer_files.saved > Some(end);
-        self.set_producers_aside((removes_state_file || self.producer_files.is_set_aside).then_some(end))?;
+        // The state of deleted batches cannot be rebuilt from the log, and the truncation may remove its file.
+        self.set_producers_aside(end)?;
         self.truncate(Truncation { end, last }, kept)
     }
 
@@ -71,7 +69,7 @@ impl PartitionLog {
     /// Same as [`PartitionLog::truncate_to`].
     pub fn begin_at(&mut self, start: Offset) -> Result<(), Error> {
         self.check_poison()?;
-        self.set_producers_aside(None)?;
+        self.remove_producers_set_aside()?;
         self.truncate(Truncation { end: start, last: None }, KeptPart::default())
     }
 

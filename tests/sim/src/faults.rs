@@ -417,9 +417,13 @@ async fn cascade(older_copy: &Cell<Option<Disk>>) {
         info!("node {} is restored from an older copy", unreliable.id);
         unreliable.state.lock().disk = copy;
     }
-    for machine in random::shuffled(machines).into_iter().filter(|machine| machine.is_in_service()) {
+    for machine in random::shuffled(machines) {
         sleep(random::millis(..pick(&[1_000, 12_000, 12_000]))).await;
-        machine.state.lock().down_until = os::now();
+
+        // The operator may have removed the node meanwhile.
+        if machine.is_in_service() {
+            machine.state.lock().down_until = os::now();
+        }
     }
 }
 

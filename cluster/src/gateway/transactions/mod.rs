@@ -450,7 +450,11 @@ async fn to_its_end<T: Send + 'static>(
 /// Turns an error that means "may have been written" into one that means "nothing was written". Used when the
 /// transaction can no longer commit, because none of its writes will become visible.
 fn without_effects(error: Error) -> Error {
-    let is_unclear = error.code().side_effects() == SideEffects::Possible || matches!(error, Error::NotLeader { .. });
+    let is_unclear = match error {
+        // A group's or a queue's coordinator returns the latter if the abort marker has overtaken the write.
+        Error::NotLeader { .. } | Error::Transaction(TransactionError::Aborted(AbortReason::StepFailed)) => true,
+        _ => error.code().side_effects() == SideEffects::Possible,
+    };
     if is_unclear { not_in_time() } else { error }
 }
 

@@ -138,6 +138,22 @@ fn a_truncation_keeps_the_producers_of_deleted_records() {
     }
 }
 
+/// After a trim on a full disk, the idempotency keys of the deleted records are only in memory.
+#[test]
+fn a_truncation_keeps_the_producers_that_were_never_saved() {
+    for keys in 10..60 {
+        let disk = Faulty::new();
+        let mut log = of_keys(&disk, keys);
+        log.sync().unwrap();
+        let failure = Failure { on: Some(Operation::Create), skip: 0, times: 1, kind: std::io::ErrorKind::StorageFull };
+        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+        let _ = log.trim_to(Offset::new(keys - 2).unwrap()).and_then(RemovedSegments::remove);
+
+        log.truncate_to(Offset::new(keys - 1).unwrap()).unwrap();
+        assert_all_known(&disk.after_crash(Crash::LoseAll), keys - 1, &format!("{keys} keys"));
+    }
+}
+
 /// A request is recognised after its records were compacted.
 #[test]
 fn compaction_keeps_the_producers() {

@@ -6,13 +6,17 @@ use std::time::Duration;
 
 use tidegate_cluster::gateway::SentBatch;
 use tidegate_cluster::membership::controller::MemberChange;
+use tidegate_cluster::peer::message::Kind;
 use tidegate_cluster::{
-    Acks, Gateway, GroupStart, GroupSubscription, LogPosition, Principal, QueueChange, ReceiveRequest, RequestIdentity,
-    TopicChange, TopicCursor, TransactionOptions,
+    Acks, Gateway, GroupProgress, GroupStart, GroupSubscription, LogPosition, NamedProducer, OffsetCommit, Principal,
+    QueueChange, ReceiveRequest, RequestIdentity, TopicChange, TopicCursor, TransactionOptions,
 };
 use tidegate_model::security::{AuditKind, AuditedRequest, Resource};
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Io as _, Operation};
-use tidegate_types::{ErrorCode, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerSequence, TopicName};
+use tidegate_types::{
+    ErrorCode, GroupId, LeaderEpoch, MemberId, NodeId, Offset, PartitionIndex, ProducerSequence, TopicName,
+    TopicPartition, TransactionalId,
+};
 use tokio::time::sleep;
 
 use super::steps::*;
@@ -42,6 +46,7 @@ pub const ALL: &[Workload] = scenarios![
     a_follower_that_is_emptied_keeps_its_producers,
     a_second_batch_does_not_overtake_a_rejected_first_batch,
     the_scan_ignores_a_torn_record_that_was_never_synced,
+    a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -213,17 +218,21 @@ async fn a_replica_forgets_the_producers_of_unreplicated_records() {
     assert_eq!(retry("produce", |gateway| produce(gateway, 0)).await.unwrap(), 2, "a retry was not written");
 }
 
-/// A member joins at the new coordinator, and sends its next request to C, which believes that it still coordinates.
-async fn a_replaced_coordinator_fences_no_member() {
-    create_topic_on(&[A, B]).await;
-    let group = loop {
+async fn group_coordinated_by(node: NodeId) -> &'static GroupId {
+    loop {
         let group: &GroupId = Box::leak(Box::new(GroupId::new(&crate::random::number(..).to_string()).unwrap()));
         let find =
             |gateway: &'static Gateway| async { Ok(gateway.find_coordinator(Resource::group(group.as_str())).await?) };
-        if retry("find coordinator", find).await.unwrap() == Some(C) {
-            break group;
+        if retry("find coordinator", find).await.unwrap() == Some(node) {
+            return group;
         }
-    };
+    }
+}
+
+/// A member joins at the new coordinator, and sends its next request to C, which believes that it still coordinates.
+async fn a_replaced_coordinator_fences_no_member() {
+    create_topic_on(&[A, B]).await;
+    let group = group_coordinated_by(C).await;
     let join = |node, member: &str| {
         let member = MemberId::new(member).unwrap();
         let subscription = GroupSubscription { topics: [TopicName::new(TOPIC).unwrap()].into(), ..Default::default() };
@@ -388,4 +397,36 @@ async fn a_second_batch_does_not_overtake_a_rejected_first_batch() {
 
     let offset = send(first).await.unwrap();
     assert_eq!(send(second).await.unwrap(), offset + 1);
+}
+
+/// The abort marker reaches the group's coordinator before the offsets do, so it cannot tell why the transaction has
+/// ended. Usually the transaction has timed out. Here, its producer is fenced, which the retry must find out.
+async fn a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried() {
+    create_topic_on(&[A, B]).await;
+    let group = group_coordinated_by(C).await;
+    let name: &TransactionalId = Box::leak(Box::new(TransactionalId::new("producer").unwrap()));
+    let claim = || retry("claim", |gateway| async { Ok(gateway.claim_transactional_id(name).await?) });
+    let epoch = claim().await.unwrap();
+
+    let execute = |gateway: &'static Gateway| async move {
+        let partition = TopicPartition { topic: TopicName::new(TOPIC).unwrap(), partition: PartitionIndex::new(0) };
+        let next_offset = Offset::ZERO;
+        let commit =
+            OffsetCommit { partition, next_offset, leader_epoch: None, metadata: String::new(), expected: None };
+        let mut step = gateway.transaction_step()?;
+        step.set_group(GroupProgress::Offsets { group: group.clone(), commits: vec![commit] });
+
+        let name = Some(NamedProducer { id: name.clone(), epoch });
+        let options = TransactionOptions { timeout: None, name };
+        Ok(gateway.execute(options, None, step).await?)
+    };
+    retry_on(A, execute).await.unwrap();
+
+    disturb_inbound(C, Effect::Hold(Kind::Group), Duration::from_secs(2));
+    let fence = async {
+        sleep(Duration::from_millis(500)).await;
+        claim().await.unwrap();
+    };
+    let (result, ()) = tokio::join!(retry_on(A, execute), fence);
+    assert_eq!(result.unwrap_err().code(), Some(ErrorCode::ProducerFenced));
 }
