@@ -55,6 +55,9 @@ pub(super) struct Leader {
     high_watermark: HighWatermark,
     /// Whether this node must still give up the leadership, because a repair after a disk error has shortened its log.
     must_resign: bool,
+    /// The end of the records that a repair has removed from this follower, although its leader may have counted them.
+    /// Until the follower has copied them again, it resigns if it is elected.
+    lost_end: Option<Offset>,
     keys: SharedIdempotencyKeys,
 }
 
@@ -63,6 +66,7 @@ impl Leader {
     pub(super) fn new(assignment: &Assignment, durability: Durability, log: &PartitionLog) -> Self {
         Self {
             must_resign: false,
+            lost_end: None,
             queue: VecDeque::new(),
             reorder_buffer: ReorderBuffer::default(),
             first_sequences: FirstSequences::default(),
@@ -122,6 +126,9 @@ impl Leader {
     /// unknown outcome, because they may still be replicated.
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
+        if assignment.role.refusal().is_none() && assignment.role.is_later_than(before) {
+            self.must_resign |= self.lost_end.take().is_some();
+        }
         if self.must_resign && !before.is_later_than(assignment.role) {
             match assignment.role {
                 // The controller has re-elected this replica, perhaps before it learned of the resignation.
@@ -369,6 +376,7 @@ impl Leader {
     /// Recomputes the high watermark after the log has changed. Once readers can see the new value, call
     /// [`Leader::release`] to acknowledge the appends below it.
     pub(super) fn advance(&mut self, log: &PartitionLog) {
+        self.lost_end.take_if(|end| *end <= log.log_end());
         self.high_watermark.set_log_start(log.log_start());
         self.high_watermark.advance(log.log_end(), log.synced_end());
     }
@@ -401,6 +409,11 @@ impl Leader {
     pub(super) fn log_repaired(&mut self, log: &PartitionLog) -> u64 {
         let before = self.high_watermark.get();
         let role = self.offsets().role;
+        let counted_end = self.high_watermark.counted_end();
+        if role.refusal().is_some() && log.log_end() < counted_end {
+            self.lost_end = self.lost_end.max(Some(counted_end));
+        }
+
         self.high_watermark.reset(log.log_end());
         self.must_resign |= self.offsets().role != role;
 

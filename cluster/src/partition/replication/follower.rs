@@ -66,6 +66,8 @@ enum FollowError {
          which this replica keeps to avoid losing them"
     )]
     Diverged { from: Offset, high_watermark: Offset },
+    #[error("an automatic repair has removed records from the end of the log since the fetch was sent")]
+    Shortened,
     #[error(transparent)]
     Log(#[from] Error),
     #[error("the partition is closed")]
@@ -187,7 +189,11 @@ impl Follower {
             FollowError::Diverged { .. } if partition.reporter.raise(FaultKind::ReplicaDiverged, error.to_string()) => {
                 tracing::error!(partition = %partition.id(), leader = %self.leader, "{error}");
             }
-            FollowError::Diverged { .. } | FollowError::Call(_) | FollowError::NotLeading | FollowError::Closed => {}
+            FollowError::Diverged { .. }
+            | FollowError::Call(_)
+            | FollowError::NotLeading
+            | FollowError::Shortened
+            | FollowError::Closed => {}
         }
         None
     }
@@ -309,7 +315,14 @@ impl Follower {
         }
 
         let ends = LogEnds { log_end, synced_end };
-        let received = self.call(ReplicaCall::Fetch { ends, known: *known, problem, added_by: self.added_by }).await?;
+        let fetch = ReplicaCall::Fetch { ends, known: *known, problem, added_by: self.added_by };
+        let mut offsets = self.partition()?.watch();
+        let received = tokio::select! {
+            biased;
+            received = self.call(fetch) => received?,
+            // The leader of an idle partition would never respond.
+            true = async { offsets.wait_for(|now| now.log_end < log_end).await.is_ok() } => return Err(FollowError::Shortened),
+        };
         let (log_start, high_watermark, age_ms) = match received.response {
             ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
             ReplicaResponse::Trimmed { log_start } => {
@@ -336,7 +349,7 @@ impl Follower {
         if bytes > 0 {
             self.check_last_epoch(&batches, high_watermark).await?;
             let batches = if has_gaps { self.with_epoch_ends(batches, log_end).await? } else { batches };
-            self.append(batches, age_ms).await?;
+            self.append(log_end, batches, age_ms).await?;
             metrics::counter!("tidegate_replication_bytes_total").increment(bytes as u64);
         }
         drop(received.memory);
@@ -432,7 +445,9 @@ impl Follower {
         }
     }
 
-    async fn append(&self, batches: Vec<SequencedBatch>, age_ms: u64) -> Result<(), FollowError> {
+    /// Appends the batches that were fetched at offset `from`. If the log no longer ends there, the offsets in between
+    /// would pass for a gap from compaction, so the batches are dropped.
+    async fn append(&self, from: Offset, batches: Vec<SequencedBatch>, age_ms: u64) -> Result<(), FollowError> {
         let syncs = self.partition()?.config.borrow().durability == Durability::Fsync;
         let synced = batches.first().zip(batches.last()).filter(|_| syncs).map(|(first, last)| SyncedAppend {
             first: first.header.first_offset(),
@@ -440,7 +455,14 @@ impl Follower {
             bytes: batches.iter().map(|batch| batch.len() as u64).sum(),
             epoch: LeaderEpoch::new(last.header.leader_epoch),
         });
-        self.with_log(synced, move |log| log.append_aged(&batches, age_ms)).await
+        let append = move |log: &mut PartitionLog| {
+            if log.log_end() == from {
+                log.append_aged(&batches, age_ms).map(Ok)
+            } else {
+                Ok(Err(FollowError::Shortened))
+            }
+        };
+        self.with_log(synced, append).await?
     }
 
     /// Adopts the leader's high watermark, and deletes the local records below the leader's log start offset.

@@ -259,6 +259,14 @@ impl HighWatermark {
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
     }
 
+    /// The end of this replica's records that are acknowledged, or that count towards an acknowledgement.
+    pub(crate) fn counted_end(&self) -> Offset {
+        match self.durability {
+            Durability::Fsync => self.offsets.synced_end.max(self.offsets.high_watermark),
+            Durability::Replicated => self.offsets.log_end,
+        }
+    }
+
     pub(crate) fn get(&self) -> Offset {
         self.offsets.high_watermark
     }

@@ -2,6 +2,8 @@
 //! and logs whose oldest records are deleted.
 
 use super::*;
+use crate::disk::Access;
+use crate::trace::has_logged;
 use crate::workloads::Workload;
 
 pub const ALL: &[Workload] = scenarios![
@@ -10,6 +12,9 @@ pub const ALL: &[Workload] = scenarios![
     files_that_are_being_sent_get_no_other_records,
     compacted_and_trimmed_logs_are_copied,
     a_trim_waits_for_the_followers,
+    a_follower_copies_the_records_that_its_repair_has_removed,
+    a_follower_drops_the_batches_that_arrive_during_its_repair,
+    a_follower_that_has_lost_records_in_a_repair_does_not_lead,
 ];
 
 /// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one
@@ -134,4 +139,50 @@ fn trim(before: u64) -> JoinHandle<u64> {
 fn starts_at(node: NodeId, offset: u64) -> bool {
     let checkpoint = String::from_utf8(read_file(node, "/data/log-start-offset-checkpoint")).unwrap();
     checkpoint.lines().any(|line| line == format!("{TOPIC} 0 {offset}"))
+}
+
+/// C acknowledges a record without a sync. The later sync fails and tears the record, so the repair removes it.
+async fn lose_a_record_on_a_follower() {
+    start(&[B, C, A], &[("durability", "replicated"), ("flush.ms", "300")]).await;
+    let disk = world().machine(C).disk();
+    let errors = disk.fail(Access::Sync, &format!("{TOPIC}-0/{:020}.log", 0), std::io::ErrorKind::Other);
+    assert_eq!(write(B, "m1").await, Ok(0));
+
+    let within_first_batch = 65;
+    disk.files.flip_bit(format!("/data/{TOPIC}-0/{:020}.log", 0).as_ref(), within_first_batch, 0).unwrap();
+    while !has_logged("the log rejects writes") {
+        sleep(Duration::from_millis(5)).await;
+    }
+    drop(errors);
+}
+
+/// The partition is idle, so the fetch that C has sent before the repair would wait forever.
+async fn a_follower_copies_the_records_that_its_repair_has_removed() {
+    lose_a_record_on_a_follower().await;
+    until("C has repaired its log", || has_logged("the log accepts writes again")).await;
+    assert_eq!(converged().await, ["m1"]);
+}
+
+/// The batches start after the removed record, whose offset must not pass for a gap from compaction.
+async fn a_follower_drops_the_batches_that_arrive_during_its_repair() {
+    lose_a_record_on_a_follower().await;
+    world().machine(C).disk().behaviour.lock().sync = Duration::from_millis(200);
+    let until_the_repair_runs = Duration::from_millis(150);
+    sleep(until_the_repair_runs).await;
+
+    assert_eq!(write(B, "m2").await, Ok(1));
+    world().machine(C).disk().speed_up();
+    assert_eq!(converged().await, ["m1", "m2"]);
+}
+
+/// C is still in sync when the leader dies, so the controller elects it.
+async fn a_follower_that_has_lost_records_in_a_repair_does_not_lead() {
+    lose_a_record_on_a_follower().await;
+    hold_replication(C, B);
+    until("C has repaired its log", || has_logged("the log accepts writes again")).await;
+
+    kill_until_fenced(B).await;
+    until("A leads", || state().leader == Some(A)).await;
+    restart(B);
+    assert_eq!(converged().await, ["m1"]);
 }
