@@ -74,9 +74,9 @@ impl PartitionLog {
     /// to free space. A crash may then lose that state.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full, the process is out of file descriptors, or the producer state cannot be saved;
-    /// the log start offset is unchanged, and the log remains writable. After any other error, the log rejects writes.
-    /// In both cases the log may start at `to` after a restart.
+    /// [`Error::Io`] if the disk is full, the process is out of file descriptors, or the producer state cannot be
+    /// saved; the log start offset is unchanged, and the log remains writable. After any other error, the log rejects
+    /// writes. In both cases the log may start at `to` after a restart.
     pub fn trim_to(&mut self, to: Offset) -> Result<RemovedSegments, Error> {
         assert!(to <= self.log_end, "a trim ends within the log");
         self.check_poison()?;

@@ -45,6 +45,22 @@ pub(super) struct LeaderContext<'a> {
     pub(super) instant: Instant,
 }
 
+/// Records that a repair has removed from a follower, although its leader may have counted them as replicated.
+#[derive(Debug, Clone, Copy)]
+struct LostRecords {
+    end: Offset,
+    /// The leader epoch at the time of the repair.
+    epoch: Option<LeaderEpoch>,
+}
+
+impl LostRecords {
+    /// Whether the controller no longer relies on these records: it would not elect the replica without comparing logs,
+    /// or a later leader has confirmed that the replica has all of that leader's records.
+    fn are_settled_by(&self, assignment: &Assignment) -> bool {
+        !assignment.is_trusted || (assignment.role.epoch() > self.epoch && !assignment.is_unconfirmed)
+    }
+}
+
 /// The state of a partition's leader.
 #[derive(Debug)]
 pub(super) struct Leader {
@@ -55,9 +71,8 @@ pub(super) struct Leader {
     high_watermark: HighWatermark,
     /// Whether this node must still give up the leadership, because a repair after a disk error has shortened its log.
     must_resign: bool,
-    /// The end of the records that a repair has removed from this follower, although its leader may have counted them.
-    /// Until the follower has copied them again, it resigns if it is elected.
-    lost_end: Option<Offset>,
+    /// While this is set, the replica resigns if it is elected.
+    lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
 }
 
@@ -66,7 +81,7 @@ impl Leader {
     pub(super) fn new(assignment: &Assignment, durability: Durability, log: &PartitionLog) -> Self {
         Self {
             must_resign: false,
-            lost_end: None,
+            lost: None,
             queue: VecDeque::new(),
             reorder_buffer: ReorderBuffer::default(),
             first_sequences: FirstSequences::default(),
@@ -126,8 +141,9 @@ impl Leader {
     /// unknown outcome, because they may still be replicated.
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
-        if assignment.role.refusal().is_none() && assignment.role.is_later_than(before) {
-            self.must_resign |= self.lost_end.take().is_some();
+        if !before.is_later_than(assignment.role) {
+            self.lost.take_if(|lost| lost.are_settled_by(assignment));
+            self.must_resign |= self.lost.is_some() && assignment.role.refusal().is_none();
         }
         if self.must_resign && !before.is_later_than(assignment.role) {
             match assignment.role {
@@ -376,7 +392,7 @@ impl Leader {
     /// Recomputes the high watermark after the log has changed. Once readers can see the new value, call
     /// [`Leader::release`] to acknowledge the appends below it.
     pub(super) fn advance(&mut self, log: &PartitionLog) {
-        self.lost_end.take_if(|end| *end <= log.log_end());
+        self.lost.take_if(|lost| lost.end <= log.log_end());
         self.high_watermark.set_log_start(log.log_start());
         self.high_watermark.advance(log.log_end(), log.synced_end());
     }
@@ -411,7 +427,8 @@ impl Leader {
         let role = self.offsets().role;
         let counted_end = self.high_watermark.counted_end();
         if role.refusal().is_some() && log.log_end() < counted_end {
-            self.lost_end = self.lost_end.max(Some(counted_end));
+            let end = self.lost.map_or(counted_end, |lost| lost.end.max(counted_end));
+            self.lost = Some(LostRecords { end, epoch: role.epoch() });
         }
 
         self.high_watermark.reset(log.log_end());

@@ -447,3 +447,38 @@ fn a_leader_that_has_lost_records_resigns_in_a_later_epoch_too() {
     leader.assign(&leading(6));
     assert_eq!(leader.offsets().role, leading(6).role);
 }
+
+/// A follower whose repair has removed records resigns if it is elected, unless it has copied them again or the
+/// controller no longer relies on them.
+#[test]
+fn a_follower_that_has_lost_records_resigns_if_elected() {
+    let other = NodeId::new(2);
+    let assigned = |role| Assignment { is_unconfirmed: true, ..Assignment::all_in_sync(role, &[other]) };
+    let leading = |epoch| assigned(RoleChange::Leading { epoch: LeaderEpoch::new(epoch) });
+    let following = |epoch| assigned(RoleChange::Following { leader: Some(other), epoch: LeaderEpoch::new(epoch) });
+    let confirmed = |epoch| Assignment { is_unconfirmed: false, ..following(epoch) };
+
+    for (case, assignments, has_copied, leads) in [
+        ("elected at once", vec![], false, false),
+        ("has copied the records", vec![], true, true),
+        ("confirmed before the repair", vec![confirmed(4)], false, false),
+        ("a later leader has not confirmed it", vec![following(5)], false, false),
+        ("a later leader has confirmed it", vec![confirmed(5)], false, true),
+        ("replaced before it could resign", vec![leading(5), following(6)], false, false),
+        ("no longer in sync", vec![Assignment { is_trusted: false, ..following(4) }], false, true),
+    ] {
+        let mut fixture = Fixture::new(TopicConfig { durability: Durability::Replicated, ..TopicConfig::default() });
+        fixture.numbered(1, 0);
+        fixture.write();
+        let mut leader = fixture.leader;
+        leader.assign(&following(4));
+        leader.log_repaired(&Fixture::new(TopicConfig::default()).log);
+
+        if has_copied {
+            leader.advance(&fixture.log);
+        }
+        assignments.iter().for_each(|assignment| leader.assign(assignment));
+        leader.assign(&leading(7));
+        assert_eq!(leader.offsets().role == leading(7).role, leads, "{case}");
+    }
+}
