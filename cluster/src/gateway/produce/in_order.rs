@@ -202,11 +202,12 @@ impl Checks {
     fn run_time_slice(mut self) -> Self {
         let image = self.gateway.metadata().image;
         let now = self.gateway.now();
+        let bounds = self.gateway.clock().bounds();
         let end = Instant::now() + TIME_SLICE;
 
         while let Some(sent) = self.unchecked.pop_front() {
             let WritableTopic(topic) = &sent.topic;
-            let rules = TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now);
+            let rules = TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now, bounds);
             let mut batch = check(&sent, &rules, &image);
             if let Err(ProduceError::StoredRecords { errors, .. }) = &mut batch {
                 errors.listed.truncate(LISTED_ERRORS_MAX.saturating_sub(self.listed_errors).max(1));

@@ -150,7 +150,7 @@ impl Gateway {
             .or_else(|| producer.as_ref().map(|producer| producer.keyless_partition(partition_count)));
         Ok(Produce {
             gateway: self,
-            rules: TopicRules::new(&topic.config, limits, self.broker.now()),
+            rules: TopicRules::new(&topic.config, limits, self.broker.now(), self.clock().bounds()),
             partitioner: Partitioner::new(options.partition, keyless, partition_count),
             parts: Vec::new(),
             places: Vec::new(),

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::set::RecordError as LimitExceeded;
 use tidegate_types::record::{Header, Record};
+use tidegate_types::time::TimeBounds;
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{Encoding, Limits, Offset, PartitionIndex, Timestamp, TopicConfig};
 
@@ -184,15 +185,17 @@ pub(super) struct TopicRules<'l> {
 }
 
 impl<'l> TopicRules<'l> {
-    pub(super) fn new(config: &TopicConfig, limits: &'l Limits, now: Timestamp) -> Self {
+    /// While the node is unsure of the time, a timestamp is accepted if it is valid at any time within `bounds`.
+    pub(super) fn new(config: &TopicConfig, limits: &'l Limits, now: Timestamp, bounds: TimeBounds) -> Self {
         let replaces_timestamps = config.timestamp_type == TimestampType::LogAppendTime;
         // A timestamp is never negative, and never larger than a number in JSON can be.
         let largest = Offset::MAX.to_i64();
-        let (earliest, latest) = if replaces_timestamps { (0, largest) } else { config.timestamp_range(now) };
+        let (earliest, _) = config.timestamp_range(bounds.earliest.min(now));
+        let (_, latest) = config.timestamp_range(bounds.latest.max(now));
         Self {
             limits,
             now,
-            timestamps: earliest..=latest.min(largest),
+            timestamps: if replaces_timestamps { 0..=largest } else { earliest..=latest.min(largest) },
             replaces_timestamps,
             requires_keys: config.cleanup_policy.compact,
             batch_bytes_max: config.batch_bytes_max,
@@ -288,7 +291,8 @@ mod tests {
             config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let config = TopicConfig::from_overrides(&overrides).unwrap();
         let limits = Limits::default();
-        let rules = TopicRules::new(&config, &limits, Timestamp::from_millis(NOW));
+        let now = Timestamp::from_millis(NOW);
+        let rules = TopicRules::new(&config, &limits, now, TimeBounds { earliest: now, latest: now });
         rules.check(has_key, timestamp).map(Timestamp::millis).map_err(|error| error.rule)
     }
 

@@ -317,11 +317,12 @@ impl Follower {
         let ends = LogEnds { log_end, synced_end };
         let fetch = ReplicaCall::Fetch { ends, known: *known, problem, added_by: self.added_by };
         let mut offsets = self.partition()?.watch();
+        let shortened = async { offsets.wait_for(|now| now.log_end < log_end).await.is_ok() };
         let received = tokio::select! {
             biased;
             received = self.call(fetch) => received?,
             // The leader of an idle partition would never respond.
-            true = async { offsets.wait_for(|now| now.log_end < log_end).await.is_ok() } => return Err(FollowError::Shortened),
+            true = shortened => return Err(FollowError::Shortened),
         };
         let (log_start, high_watermark, age_ms) = match received.response {
             ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),

@@ -8,8 +8,9 @@ use tidegate_cluster::gateway::SentBatch;
 use tidegate_cluster::membership::controller::MemberChange;
 use tidegate_cluster::peer::message::Kind;
 use tidegate_cluster::{
-    Acks, Gateway, GroupProgress, GroupStart, GroupSubscription, LogPosition, NamedProducer, OffsetCommit, Principal,
-    QueueChange, ReceiveRequest, RequestIdentity, TopicChange, TopicCursor, TransactionOptions,
+    Acks, Gateway, GroupProgress, GroupStart, GroupSubscription, LogPosition, NamedProducer, NewRecord, OffsetCommit,
+    Principal, ProduceOptions, QueueChange, ReceiveRequest, RequestIdentity, TopicChange, TopicCursor,
+    TransactionOptions,
 };
 use tidegate_model::security::{AuditKind, AuditedRequest, Resource};
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Io as _, Operation};
@@ -47,6 +48,7 @@ pub const ALL: &[Workload] = scenarios![
     a_second_batch_does_not_overtake_a_rejected_first_batch,
     the_scan_ignores_a_torn_record_that_was_never_synced,
     a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried,
+    a_node_that_is_unsure_of_the_time_accepts_current_timestamps,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -429,4 +431,22 @@ async fn a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried(
     };
     let (result, ()) = tokio::join!(retry_on(A, execute), fence);
     assert_eq!(result.unwrap_err().code(), Some(ErrorCode::ProducerFenced));
+}
+
+/// C restarts with a clock that is ten days behind. It can compare that clock only with A's, so it cannot tell which of
+/// the two is wrong.
+async fn a_node_that_is_unsure_of_the_time_accepts_current_timestamps() {
+    create_topic_on(&[A]).await;
+    kill_until_fenced(B).await;
+    world().machine(C).state.lock().clock.wall_offset_ms = -10 * 86_400_000;
+    world().machine(C).crash(Crash::Kill, Duration::ZERO);
+
+    let timestamp = Some(gateway_of(A).now().millis());
+    let write = |gateway: &'static Gateway| async move {
+        let mut produce = gateway.produce(&*gateway.topic(TOPIC)?, ProduceOptions::default())?;
+        produce.push(&NewRecord { timestamp, ..client::new_record(None, Some(b"value")) })?;
+        Ok(produce.submit()?.wait(Duration::from_secs(4)).await?)
+    };
+    retry_on(C, write).await.unwrap();
+    restart(B);
 }
