@@ -211,16 +211,7 @@ impl Process {
         let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), transport.clone()).await?);
         self.quorum.get_or_init(|| quorum.clone());
 
-        let belongs_to = store.identity().cluster_id;
-        let member = MemberConfig {
-            peer_address: id.to_string(),
-            cluster_id: belongs_to,
-            new_cluster: belongs_to.is_none().then_some((cluster_id, secret)),
-            initial_voters: (1..=plan.voters).map(|voter| (NodeId::new(voter), voter.to_string())).collect(),
-            seeds: Vec::new(),
-            has_secret: true,
-            joins_itself: true,
-        };
+        let member = member_config(id, store.identity().cluster_id, (cluster_id, secret));
         let controller =
             (!is_alone).then(|| Controller::start(member, quorum.clone(), transport.clone(), clock.clone()));
         let until_refused = async {
@@ -285,5 +276,18 @@ impl Process {
         // A real node waits here for its client connections to close.
         tokio::time::sleep(random::millis(..800)).await;
         broker.stop().await;
+    }
+}
+
+/// `belongs_to` is the cluster that the data directory names. Without one, the node may bootstrap `new_cluster`.
+fn member_config(id: NodeId, belongs_to: Option<ClusterId>, new_cluster: (ClusterId, ClusterSecret)) -> MemberConfig {
+    MemberConfig {
+        peer_address: id.to_string(),
+        cluster_id: belongs_to,
+        new_cluster: belongs_to.is_none().then_some(new_cluster),
+        initial_voters: (1..=world().plan.voters).map(|voter| (NodeId::new(voter), voter.to_string())).collect(),
+        seeds: Vec::new(),
+        has_secret: true,
+        joins_itself: true,
     }
 }
