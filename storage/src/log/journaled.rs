@@ -47,15 +47,16 @@ impl PartitionLog {
 
     fn group(&self) -> Option<Group<'_>> {
         let segment = self.active.as_ref().filter(|_| self.waits_for_journal())?;
-        let first_staged = self.journal.staged[0].header.first_offset();
-        assert!(first_staged == self.synced_end, "the journal gets all of a log's unsynced records");
+        // A background sync may have covered the first of the staged batches meanwhile.
+        let first = self.journal.staged[0].header.first_offset();
+        assert!(first <= self.synced_end, "the journal gets all of a log's unsynced records");
 
         let bytes = self.journal.staged_bytes;
         let entry = Entry {
             log: self.journal.key?,
             segment: segment.shared().base,
             position: segment.bytes() - bytes,
-            first: self.synced_end,
+            first,
             end: self.log_end,
             bytes: u32::try_from(bytes).ok()?,
         };
