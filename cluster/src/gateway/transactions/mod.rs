@@ -451,7 +451,7 @@ async fn to_its_end<T: Send + 'static>(
 /// transaction can no longer commit, because none of its writes will become visible.
 fn without_effects(error: Error) -> Error {
     let is_unclear = match error {
-        // A group's or a queue's coordinator returns the latter if the abort marker has overtaken the write.
+        // A group's or a queue's coordinator returns `StepFailed` if the abort marker has overtaken the write.
         Error::NotLeader { .. } | Error::Transaction(TransactionError::Aborted(AbortReason::StepFailed)) => true,
         _ => error.code().side_effects() == SideEffects::Possible,
     };
