@@ -56,8 +56,14 @@ struct LostRecords {
 impl LostRecords {
     /// Whether the controller no longer relies on these records: it would not elect the replica without comparing logs,
     /// or a later leader has confirmed that the replica has all of that leader's records.
+    ///
+    /// Being out of sync is not enough while the leader is unchanged, because that leader may still add the replica to
+    /// the ISR on a report from before the repair.
     fn are_settled_by(&self, assignment: &Assignment) -> bool {
-        !assignment.is_trusted || (assignment.role.epoch() > self.epoch && !assignment.is_unconfirmed)
+        if assignment.role.epoch() > self.epoch {
+            return !assignment.is_trusted || !assignment.is_unconfirmed;
+        }
+        !assignment.is_trusted && matches!(assignment.role, RoleChange::Following { leader: None, .. })
     }
 }
 
@@ -71,7 +77,8 @@ pub(super) struct Leader {
     high_watermark: HighWatermark,
     /// Whether this node must still give up the leadership, because a repair after a disk error has shortened its log.
     must_resign: bool,
-    /// While this is set, the replica resigns if it is elected.
+    /// While this is set, the replica resigns if it is elected. It need not survive a restart, because the controller
+    /// compares a restarted replica's log with another one before it elects that replica.
     lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
 }

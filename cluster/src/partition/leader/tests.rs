@@ -457,6 +457,8 @@ fn a_follower_that_has_lost_records_resigns_if_elected() {
     let leading = |epoch| assigned(RoleChange::Leading { epoch: LeaderEpoch::new(epoch) });
     let following = |epoch| assigned(RoleChange::Following { leader: Some(other), epoch: LeaderEpoch::new(epoch) });
     let confirmed = |epoch| Assignment { is_unconfirmed: false, ..following(epoch) };
+    let leaderless = assigned(RoleChange::Following { leader: None, epoch: LeaderEpoch::new(4) });
+    let out_of_sync = |assignment| Assignment { is_trusted: false, ..assignment };
 
     for (case, assignments, has_copied, leads) in [
         ("elected at once", vec![], false, false),
@@ -465,7 +467,9 @@ fn a_follower_that_has_lost_records_resigns_if_elected() {
         ("a later leader has not confirmed it", vec![following(5)], false, false),
         ("a later leader has confirmed it", vec![confirmed(5)], false, true),
         ("replaced before it could resign", vec![leading(5), following(6)], false, false),
-        ("no longer in sync", vec![Assignment { is_trusted: false, ..following(4) }], false, true),
+        ("its leader may add it to the ISR on an earlier report", vec![out_of_sync(following(4))], false, false),
+        ("out of sync under a later leader", vec![out_of_sync(following(5))], false, true),
+        ("out of sync without a leader", vec![out_of_sync(leaderless.clone())], false, true),
     ] {
         let mut fixture = Fixture::new(TopicConfig { durability: Durability::Replicated, ..TopicConfig::default() });
         fixture.numbered(1, 0);

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::disk::Access;
+use crate::scenarios::steps::stop;
 use crate::trace::has_logged;
 use crate::workloads::Workload;
 
@@ -15,6 +16,7 @@ pub const ALL: &[Workload] = scenarios![
     a_follower_copies_the_records_that_its_repair_has_removed,
     a_follower_drops_the_batches_that_arrive_during_its_repair,
     a_follower_that_has_lost_records_in_a_repair_does_not_lead,
+    a_follower_that_restarts_after_its_repair_does_not_lead,
 ];
 
 /// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one
@@ -142,8 +144,8 @@ fn starts_at(node: NodeId, offset: u64) -> bool {
 }
 
 /// C acknowledges a record without a sync. The later sync fails and tears the record, so the repair removes it.
-async fn lose_a_record_on_a_follower() {
-    start(&[B, C, A], &[("durability", "replicated"), ("flush.ms", "300")]).await;
+async fn lose_a_record_on_a_follower(third_replica: NodeId) {
+    start(&[B, C, third_replica], &[("durability", "replicated"), ("flush.ms", "300")]).await;
     let disk = world().machine(C).disk();
     let errors = disk.fail(Access::Sync, &format!("{TOPIC}-0/{:020}.log", 0), std::io::ErrorKind::Other);
     assert_eq!(write(B, "m1").await, Ok(0));
@@ -158,14 +160,14 @@ async fn lose_a_record_on_a_follower() {
 
 /// The partition is idle, so the fetch that C has sent before the repair would wait forever.
 async fn a_follower_copies_the_records_that_its_repair_has_removed() {
-    lose_a_record_on_a_follower().await;
+    lose_a_record_on_a_follower(A).await;
     until("C has repaired its log", || has_logged("the log accepts writes again")).await;
     assert_eq!(converged().await, ["m1"]);
 }
 
 /// The batches start after the removed record, whose offset must not pass for a gap from compaction.
 async fn a_follower_drops_the_batches_that_arrive_during_its_repair() {
-    lose_a_record_on_a_follower().await;
+    lose_a_record_on_a_follower(A).await;
     world().machine(C).disk().behaviour.lock().sync = Duration::from_millis(200);
     let until_the_repair_runs = Duration::from_millis(150);
     sleep(until_the_repair_runs).await;
@@ -177,12 +179,31 @@ async fn a_follower_drops_the_batches_that_arrive_during_its_repair() {
 
 /// C is still in sync when the leader dies, so the controller elects it.
 async fn a_follower_that_has_lost_records_in_a_repair_does_not_lead() {
-    lose_a_record_on_a_follower().await;
+    lose_a_record_on_a_follower(A).await;
     hold_replication(C, B);
     until("C has repaired its log", || has_logged("the log accepts writes again")).await;
 
     kill_until_fenced(B).await;
     until("A leads", || state().leader == Some(A)).await;
+    restart(B);
+    assert_eq!(converged().await, ["m1"]);
+}
+
+/// C remembers its loss only in memory. That is enough, because the controller compares the logs of restarted replicas.
+async fn a_follower_that_restarts_after_its_repair_does_not_lead() {
+    lose_a_record_on_a_follower(D).await;
+    hold_replication(C, B);
+    until("C has repaired its log", || has_logged("the log accepts writes again")).await;
+
+    kill_until_fenced(D).await;
+    stop(C).await;
+    restart_until_online(C).await;
+    kill_until_fenced(B).await;
+    sleep(A_WHILE).await;
+    assert_eq!(state().leader, None);
+
+    restart(D);
+    until("D leads", || state().leader == Some(D)).await;
     restart(B);
     assert_eq!(converged().await, ["m1"]);
 }
