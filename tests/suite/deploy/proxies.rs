@@ -209,9 +209,9 @@ fn nginx_as_in_the_guide() {
     use_through(&nginx(&program, node.address(), folder.path()), node.address(), folder.path());
 }
 
-/// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that differs
-/// from `before`.
-fn checked(stats: &Path, before: &str) -> String {
+/// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that is not
+/// in `ignored`.
+fn checked(stats: &Path, ignored: &[&str]) -> String {
     let probe = || {
         // HAProxy may bind this socket after the port.
         let mut socket = UnixStream::connect(stats).ok()?;
@@ -223,9 +223,9 @@ fn checked(stats: &Path, before: &str) -> String {
         let server = cells(table.lines().find(|line| line.contains(",node1,")).unwrap());
         // `INI` and `*` stand for checks that have not ended.
         let status = server[column].trim_start_matches("* ");
-        (!["", "INI", before].contains(&status)).then(|| status.to_owned())
+        (!["", "INI"].contains(&status) && !ignored.contains(&status)).then(|| status.to_owned())
     };
-    poll(TIMEOUT, probe).unwrap_or_else(|| panic!("HAProxy shows no other status than '{before}'"))
+    poll(TIMEOUT, probe).unwrap_or_else(|| panic!("HAProxy shows no other status than {ignored:?}"))
 }
 
 /// HAProxy with the guide's configuration passes everything on, and its health check follows the node.
@@ -236,11 +236,12 @@ fn haproxy_as_in_the_guide() {
     let node = start_node(&folder.path().join("data"));
     let stats = folder.path().join("stats");
     let proxy = haproxy(&program, node.address(), folder.path());
-    assert_eq!(checked(&stats, ""), "L7OK");
+    assert_eq!(checked(&stats, &[]), "L7OK");
     use_through(&proxy, node.address(), folder.path());
     let _refusing = node.port();
     node.kill().unwrap();
-    assert_eq!(checked(&stats, "L7OK"), "L4CON");
+    // The kill can interrupt a check, which then ends with a reset connection or without a response.
+    assert_eq!(checked(&stats, &["L7OK", "SOCKERR", "L7RSP"]), "L4CON");
 }
 
 /// Both proxies name their client, whatever that claims. While the node is down, only an `EventSource` gets a 200 from
