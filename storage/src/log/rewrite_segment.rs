@@ -149,8 +149,15 @@ impl PartitionLog {
     pub(super) fn reload_producers(&mut self, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
         self.producers.transactions = Arc::clone(&before.transactions);
-        self.producer_files = ProducerFiles::default();
+        let is_set_aside = self.producer_files.is_set_aside;
+        self.producer_files = ProducerFiles { is_set_aside, ..ProducerFiles::default() };
+
         let restored = self.restore_producers(self.has_gaps(), now);
+        if is_set_aside {
+            // The file that a truncation has written is needed only after a crash, and may be unreadable.
+            self.producers.adopt(&before, self.log_end);
+        }
+
         let found = std::mem::replace(&mut self.producers, before);
         self.producers.become_like(found);
         restored

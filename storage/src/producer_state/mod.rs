@@ -201,6 +201,12 @@ impl ProducerState {
         has_news
     }
 
+    /// Whether a producer or an idempotency key refers to a batch at or after `offset`.
+    pub(crate) fn has_batch_from(&self, offset: Offset) -> bool {
+        self.producers().any(|(_, entry)| entry.last().is_some_and(|batch| batch.offset >= offset))
+            || self.all_keys().iter().any(|key| key.offset >= offset)
+    }
+
     /// Replaces all producers and idempotency keys with those in `found`. Threads that hold [`ProducerState::keys`] see
     /// the change. Transactions are left unchanged.
     pub(crate) fn become_like(&mut self, found: Self) {

@@ -154,6 +154,49 @@ fn a_truncation_keeps_the_producers_that_were_never_saved() {
     }
 }
 
+/// A truncation has the idempotency keys of deleted records in memory, so an unreadable file does not lose them.
+#[test]
+fn a_truncation_keeps_the_producers_despite_a_read_error() {
+    for skip in 0..20 {
+        let disk = Faulty::new();
+        let mut log = of_keys(&disk, 30);
+        log.sync().unwrap();
+        assert!(log.save_producers());
+        log.trim_to(Offset::new(20).unwrap()).unwrap().remove().unwrap();
+
+        let failure = Failure { on: Some(Operation::Read), skip, times: 1, kind: std::io::ErrorKind::InvalidData };
+        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+        if log.truncate_to(Offset::new(25).unwrap()).is_ok() {
+            assert_all_known(&disk.after_crash(Crash::LoseAll), 25, &format!("read {skip} has failed"));
+        }
+    }
+}
+
+/// An offline repair can shorten a log that still has the file of a truncation. The keys of the removed records must
+/// not return when other records get their offsets, even if the startup could not save the producer state.
+#[test]
+fn a_leftover_truncation_file_keeps_no_keys_of_removed_records() {
+    let directory = Path::new(ROOT).join("t-0");
+    let of_longer_log = of_keys(&Faulty::new(), 30).export_producers();
+
+    for skip in 0..20 {
+        let disk = Faulty::new();
+        of_keys(&disk, 10).sync().unwrap();
+        crate::io::write_atomically(&disk, &directory.join("truncation-producers"), &of_longer_log).unwrap();
+
+        let failure = Failure { on: Some(Operation::Create), skip, times: 1, kind: std::io::ErrorKind::StorageFull };
+        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+        let Ok((mut log, _)) = open(&(Arc::new(disk.clone()) as Arc<dyn Io>)) else { continue };
+        disk.set_plan(FaultPlan::default());
+        (10..30).for_each(|n| log.append(&[sent(key(100 + n), n, "k")]).unwrap());
+        log.sync().unwrap();
+
+        let recovered = of_keys(&disk.after_crash(Crash::LoseAll), 0);
+        let known = (0..30).filter(|n| check(&recovered, key(*n)) != DuplicateCheck::New);
+        assert!(known.eq(0..10), "creation {skip} has failed");
+    }
+}
+
 /// A request is recognised after its records were compacted.
 #[test]
 fn compaction_keeps_the_producers() {
