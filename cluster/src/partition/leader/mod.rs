@@ -45,25 +45,23 @@ pub(super) struct LeaderContext<'a> {
     pub(super) instant: Instant,
 }
 
-/// Records that a repair has removed from a follower, although its leader may have counted them as replicated.
+/// Records that a repair has removed from this replica, although they may have counted towards an acknowledgement.
 #[derive(Debug, Clone, Copy)]
 struct LostRecords {
     end: Offset,
-    /// The leader epoch at the time of the repair.
-    epoch: Option<LeaderEpoch>,
+    /// The replica's role before the repair.
+    role: RoleChange,
 }
 
 impl LostRecords {
     /// Whether the controller no longer relies on these records: it would not elect the replica without comparing logs,
     /// or a later leader has confirmed that the replica has all of that leader's records.
     ///
-    /// Being out of sync is not enough while the leader is unchanged, because that leader may still add the replica to
-    /// the ISR on a report from before the repair.
+    /// The role must have changed since the repair. Until then, the leader or the controller may still act on a log end
+    /// offset that the replica reported before the repair.
     fn are_settled_by(&self, assignment: &Assignment) -> bool {
-        if assignment.role.epoch() > self.epoch {
-            return !assignment.is_trusted || !assignment.is_unconfirmed;
-        }
-        !assignment.is_trusted && matches!(assignment.role, RoleChange::Following { leader: None, .. })
+        let is_confirmed = assignment.role.epoch() > self.role.epoch() && !assignment.is_unconfirmed;
+        assignment.role.is_later_than(self.role) && (is_confirmed || !assignment.is_trusted)
     }
 }
 
@@ -75,8 +73,6 @@ pub(super) struct Leader {
     pub(super) first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
-    /// Whether this node must still give up the leadership, because a repair after a disk error has shortened its log.
-    must_resign: bool,
     /// While this is set, the replica resigns if it is elected. It need not survive a restart, because the controller
     /// compares a restarted replica's log with another one before it elects that replica.
     lost: Option<LostRecords>,
@@ -87,7 +83,6 @@ impl Leader {
     /// Creates the leader state for a fully synced log.
     pub(super) fn new(assignment: &Assignment, durability: Durability, log: &PartitionLog) -> Self {
         Self {
-            must_resign: false,
             lost: None,
             queue: VecDeque::new(),
             reorder_buffer: ReorderBuffer::default(),
@@ -149,18 +144,11 @@ impl Leader {
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
         if !before.is_later_than(assignment.role) {
-            self.lost.take_if(|lost| lost.are_settled_by(assignment));
-            self.must_resign |= self.lost.is_some() && assignment.role.refusal().is_none();
-        }
-        if self.must_resign && !before.is_later_than(assignment.role) {
-            match assignment.role {
-                // The controller has re-elected this replica, perhaps before it learned of the resignation.
-                RoleChange::Leading { epoch } if !assignment.followers.is_empty() => {
-                    let role = RoleChange::Following { leader: None, epoch };
-                    return self.high_watermark.begin(&Assignment { role, ..assignment.clone() });
-                }
-                RoleChange::Following { leader: None, .. } if assignment.is_trusted => {}
-                _ => self.must_resign = false,
+            // A sole replica cannot get the records back from another one.
+            self.lost.take_if(|lost| lost.are_settled_by(assignment) || assignment.followers.is_empty());
+            if let (Some(_), RoleChange::Leading { epoch }) = (self.lost, assignment.role) {
+                let role = RoleChange::Following { leader: None, epoch };
+                return self.high_watermark.begin(&Assignment { role, ..assignment.clone() });
             }
         }
 
@@ -433,15 +421,15 @@ impl Leader {
         let before = self.high_watermark.get();
         let role = self.offsets().role;
         let counted_end = self.high_watermark.counted_end();
-        if role.refusal().is_some() && log.log_end() < counted_end {
+        self.high_watermark.reset(log.log_end());
+
+        let is_leading = self.offsets().role.refusal().is_none();
+        if !is_leading && log.log_end() < counted_end {
             let end = self.lost.map_or(counted_end, |lost| lost.end.max(counted_end));
-            self.lost = Some(LostRecords { end, epoch: role.epoch() });
+            self.lost = Some(LostRecords { end, role });
         }
 
-        self.high_watermark.reset(log.log_end());
-        self.must_resign |= self.offsets().role != role;
-
-        let from = if self.offsets().role.refusal().is_some() { Offset::ZERO } else { log.log_end() };
+        let from = if is_leading { log.log_end() } else { Offset::ZERO };
         self.pending.fail(from, log.log_end(), &Error::WriteOutcomeUnknown);
         before.since(self.high_watermark.get())
     }

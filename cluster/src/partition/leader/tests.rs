@@ -426,8 +426,11 @@ fn conditions_count_records() {
 #[test]
 fn a_leader_that_has_lost_records_resigns_in_a_later_epoch_too() {
     let resigned = |epoch| RoleChange::Following { leader: None, epoch: LeaderEpoch::new(epoch) };
-    let leading =
-        |epoch| Assignment { followers: vec![NodeId::new(2)], ..Assignment::sole_leader(LeaderEpoch::new(epoch)) };
+    let leading = |epoch| Assignment {
+        followers: vec![NodeId::new(2)],
+        is_unconfirmed: true,
+        ..Assignment::sole_leader(LeaderEpoch::new(epoch))
+    };
     let mut fixture = Fixture::new(TopicConfig::default());
     let _written = fixture.numbered(1, 0);
     fixture.write();
@@ -448,34 +451,38 @@ fn a_leader_that_has_lost_records_resigns_in_a_later_epoch_too() {
     assert_eq!(leader.offsets().role, leading(6).role);
 }
 
-/// A follower whose repair has removed records resigns if it is elected, unless it has copied them again or the
+/// A replica whose repair has removed records resigns if it is elected, unless it has copied them again or the
 /// controller no longer relies on them.
 #[test]
-fn a_follower_that_has_lost_records_resigns_if_elected() {
+fn a_replica_that_has_lost_records_resigns_if_elected() {
     let other = NodeId::new(2);
     let assigned = |role| Assignment { is_unconfirmed: true, ..Assignment::all_in_sync(role, &[other]) };
     let leading = |epoch| assigned(RoleChange::Leading { epoch: LeaderEpoch::new(epoch) });
     let following = |epoch| assigned(RoleChange::Following { leader: Some(other), epoch: LeaderEpoch::new(epoch) });
+    let leaderless = |epoch| assigned(RoleChange::Following { leader: None, epoch: LeaderEpoch::new(epoch) });
     let confirmed = |epoch| Assignment { is_unconfirmed: false, ..following(epoch) };
-    let leaderless = assigned(RoleChange::Following { leader: None, epoch: LeaderEpoch::new(4) });
-    let out_of_sync = |assignment| Assignment { is_trusted: false, ..assignment };
+    let untrusted = |assignment| Assignment { is_trusted: false, ..assignment };
 
-    for (case, assignments, has_copied, leads) in [
-        ("elected at once", vec![], false, false),
-        ("has copied the records", vec![], true, true),
-        ("confirmed before the repair", vec![confirmed(4)], false, false),
-        ("a later leader has not confirmed it", vec![following(5)], false, false),
-        ("a later leader has confirmed it", vec![confirmed(5)], false, true),
-        ("replaced before it could resign", vec![leading(5), following(6)], false, false),
-        ("its leader may add it to the ISR on an earlier report", vec![out_of_sync(following(4))], false, false),
-        ("out of sync under a later leader", vec![out_of_sync(following(5))], false, true),
-        ("out of sync without a leader", vec![out_of_sync(leaderless.clone())], false, true),
+    let mut failed = Vec::new();
+    for (case, at_repair, assignments, has_copied, leads) in [
+        ("elected at once", following(4), vec![], false, false),
+        ("has copied the records", following(4), vec![], true, true),
+        ("confirmed before the repair", following(4), vec![confirmed(4)], false, false),
+        ("a later leader has not confirmed it", following(4), vec![following(5)], false, false),
+        ("a later leader has confirmed it", following(4), vec![confirmed(5)], false, true),
+        ("replaced before it could resign", following(4), vec![leading(5), following(6)], false, false),
+        ("a leader whose resignation was lost", leading(4), vec![following(5)], false, false),
+        ("a leader that has resigned", leading(4), vec![untrusted(leaderless(4))], false, true),
+        ("its leader has an earlier report", following(4), vec![untrusted(following(4))], false, false),
+        ("the controller has an earlier report", leaderless(4), vec![untrusted(leaderless(4))], false, false),
+        ("out of sync under a later leader", following(4), vec![untrusted(following(5))], false, true),
+        ("out of sync without a leader", following(4), vec![untrusted(leaderless(4))], false, true),
     ] {
         let mut fixture = Fixture::new(TopicConfig { durability: Durability::Replicated, ..TopicConfig::default() });
         fixture.numbered(1, 0);
         fixture.write();
         let mut leader = fixture.leader;
-        leader.assign(&following(4));
+        leader.assign(&at_repair);
         leader.log_repaired(&Fixture::new(TopicConfig::default()).log);
 
         if has_copied {
@@ -483,6 +490,9 @@ fn a_follower_that_has_lost_records_resigns_if_elected() {
         }
         assignments.iter().for_each(|assignment| leader.assign(assignment));
         leader.assign(&leading(7));
-        assert_eq!(leader.offsets().role == leading(7).role, leads, "{case}");
+        if (leader.offsets().role == leading(7).role) != leads {
+            failed.push(case);
+        }
     }
+    assert!(failed.is_empty(), "{failed:?}");
 }
