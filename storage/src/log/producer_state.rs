@@ -251,12 +251,14 @@ impl PartitionLog {
         }
         if self.producer_files.is_set_aside {
             let path = self.directory.join(SET_ASIDE_FILE);
-            if let Some(kept) = self.read_producer_file(&path, |bytes| state_file::decode(bytes, rules, now))? {
-                self.producers.adopt(&kept, self.log_end);
-                // A repair has shortened the log since, and other records will get the offsets that it has removed.
-                if kept.has_batch_from(self.log_end) {
-                    self.set_producers_aside(self.log_end)?;
-                }
+            let kept = self.read_producer_file(&path, |bytes| state_file::decode(bytes, rules, now))?;
+            if let Some(kept) = &kept {
+                self.producers.adopt(kept, self.log_end);
+            }
+
+            // A repair may have shortened the log since, and other records will get the offsets that it has removed.
+            if kept.is_none_or(|kept| kept.has_batch_from(self.log_end)) {
+                self.set_producers_aside(self.log_end)?;
             }
         }
         self.producer_files.snapshot = snapshots.last().copied().filter(|at| *at == self.log_end);

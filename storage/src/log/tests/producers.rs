@@ -179,13 +179,16 @@ fn a_leftover_truncation_file_keeps_no_keys_of_removed_records() {
     let directory = Path::new(ROOT).join("t-0");
     let of_longer_log = of_keys(&Faulty::new(), 30).export_producers();
 
-    for skip in 0..20 {
+    for (skip, skipped_reads) in (0..10).flat_map(|skip| (0..20).map(move |reads| (skip, reads))) {
         let disk = Faulty::new();
         of_keys(&disk, 10).sync().unwrap();
         crate::io::write_atomically(&disk, &directory.join("truncation-producers"), &of_longer_log).unwrap();
 
-        let failure = Failure { on: Some(Operation::Create), skip, times: 1, kind: std::io::ErrorKind::StorageFull };
-        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+        let failures = vec![
+            Failure { on: Some(Operation::Create), skip, times: 1, kind: std::io::ErrorKind::StorageFull },
+            Failure { on: Some(Operation::Read), skip: skipped_reads, times: 1, kind: std::io::ErrorKind::InvalidData },
+        ];
+        disk.set_plan(FaultPlan { failures, ..FaultPlan::default() });
         let Ok((mut log, _)) = open(&(Arc::new(disk.clone()) as Arc<dyn Io>)) else { continue };
         disk.set_plan(FaultPlan::default());
         (10..30).for_each(|n| log.append(&[sent(key(100 + n), n, "k")]).unwrap());
@@ -193,7 +196,7 @@ fn a_leftover_truncation_file_keeps_no_keys_of_removed_records() {
 
         let recovered = of_keys(&disk.after_crash(Crash::LoseAll), 0);
         let known = (0..30).filter(|n| check(&recovered, key(*n)) != DuplicateCheck::New);
-        assert!(known.eq(0..10), "creation {skip} has failed");
+        assert!(known.eq(0..10), "creation {skip} and read {skipped_reads} have failed");
     }
 }
 
