@@ -72,6 +72,8 @@ pub(crate) struct Assignment {
     pub(crate) is_under_min_isr: bool,
     /// Whether the controller could elect this replica without comparing its log with the others.
     pub(crate) is_trusted: bool,
+    /// The leader epoch of the last unclean election.
+    pub(crate) unclean_epoch: Option<LeaderEpoch>,
     pub(crate) moving: Option<Box<PartitionMove>>,
 }
 
@@ -105,6 +107,7 @@ impl Assignment {
             is_under_min_isr: state.election.is_under_min_isr,
             is_trusted: state.in_sync.contains(&node)
                 || (state.eligible.contains(&node) && !state.election.loss_risks.contains_key(&node)),
+            unclean_epoch: state.election.unclean_epoch,
             moving: state.moving.clone(),
         })
     }
@@ -165,6 +168,7 @@ impl Assignment {
             is_unconfirmed: false,
             is_under_min_isr: false,
             is_trusted: true,
+            unclean_epoch: None,
             moving: None,
         }
     }

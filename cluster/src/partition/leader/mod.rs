@@ -55,13 +55,15 @@ struct LostRecords {
 
 impl LostRecords {
     /// Whether the controller no longer relies on these records: it would not elect the replica without comparing logs,
-    /// or a later leader has confirmed that the replica has all of that leader's records.
+    /// a later leader has confirmed that the replica has all of that leader's records, or an unclean election has
+    /// accepted a loss.
     ///
     /// The role must have changed since the repair. Until then, the leader or the controller may still act on a log end
     /// offset that the replica reported before the repair.
     fn are_settled_by(&self, assignment: &Assignment) -> bool {
         let is_confirmed = assignment.role.epoch() > self.role.epoch() && !assignment.is_unconfirmed;
-        assignment.role.is_later_than(self.role) && (is_confirmed || !assignment.is_trusted)
+        let is_accepted = assignment.unclean_epoch > self.role.epoch();
+        assignment.role.is_later_than(self.role) && (is_confirmed || is_accepted || !assignment.is_trusted)
     }
 }
 
@@ -74,7 +76,7 @@ pub(super) struct Leader {
     pending: PendingAcks,
     high_watermark: HighWatermark,
     /// While this is set, the replica resigns if it is elected. It need not survive a restart, because the controller
-    /// compares a restarted replica's log with another one before it elects that replica.
+    /// compares a restarted replica's log with the other eligible replicas' logs before it elects that replica.
     lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
 }

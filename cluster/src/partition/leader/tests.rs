@@ -462,6 +462,7 @@ fn a_replica_that_has_lost_records_resigns_if_elected() {
     let leaderless = |epoch| assigned(RoleChange::Following { leader: None, epoch: LeaderEpoch::new(epoch) });
     let confirmed = |epoch| Assignment { is_unconfirmed: false, ..following(epoch) };
     let untrusted = |assignment| Assignment { is_trusted: false, ..assignment };
+    let unclean = |epoch| Assignment { unclean_epoch: Some(LeaderEpoch::new(epoch)), ..leading(epoch) };
 
     let mut failed = Vec::new();
     for (case, at_repair, assignments, has_copied, leads) in [
@@ -475,6 +476,8 @@ fn a_replica_that_has_lost_records_resigns_if_elected() {
         ("a leader that has resigned", leading(4), vec![untrusted(leaderless(4))], false, true),
         ("its leader has an earlier report", following(4), vec![untrusted(following(4))], false, false),
         ("the controller has an earlier report", leaderless(4), vec![untrusted(leaderless(4))], false, false),
+        ("an unclean election before the repair", unclean(4), vec![unclean(4)], false, false),
+        ("an unclean election after the repair", leaderless(4), vec![unclean(5)], false, true),
         ("out of sync under a later leader", following(4), vec![untrusted(following(5))], false, true),
         ("out of sync without a leader", following(4), vec![untrusted(leaderless(4))], false, true),
     ] {

@@ -123,6 +123,8 @@ impl PartitionOffsets {
 #[derive(Debug)]
 pub(crate) struct HighWatermark {
     durability: Durability,
+    /// The value of [`HighWatermark::counted_end`] when the durability was last set, unless the log is shorter now.
+    counted_before: Offset,
     offsets: PartitionOffsets,
     followers: InSync,
 }
@@ -149,7 +151,8 @@ impl HighWatermark {
             is_under_min_isr: false,
             followers: None,
         };
-        let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
+        let mut high_watermark =
+            Self { durability, counted_before: Offset::ZERO, offsets, followers: InSync::default() };
         high_watermark.set_log_start(log_start);
         high_watermark.set_replicas(assignment);
         high_watermark
@@ -262,7 +265,7 @@ impl HighWatermark {
     /// The end of this replica's records that are acknowledged, or that count towards an acknowledgement.
     pub(crate) fn counted_end(&self) -> Offset {
         match self.durability {
-            Durability::Fsync => self.offsets.synced_end.max(self.offsets.high_watermark),
+            Durability::Fsync => self.offsets.synced_end.max(self.offsets.high_watermark).max(self.counted_before),
             Durability::Replicated => self.offsets.log_end,
         }
     }
@@ -303,11 +306,13 @@ impl HighWatermark {
 
     /// Applies the topic's new durability. Records that were readable stay readable.
     pub(crate) fn set_durability(&mut self, durability: Durability) {
+        self.counted_before = self.counted_end();
         self.durability = durability;
         self.update();
     }
 
     fn update(&mut self) {
+        self.counted_before = self.counted_before.min(self.offsets.log_end);
         if self.offsets.role.refusal().is_some() {
             return;
         }
@@ -394,6 +399,21 @@ mod tests {
         let mut replicated = alone(Durability::Replicated, offset(5));
         replicated.advance(offset(9), offset(5));
         assert_eq!(replicated.get(), offset(9));
+    }
+
+    /// Another leader may have acknowledged the unsynced records before the topic was changed to `fsync`.
+    #[test]
+    fn records_that_have_counted_still_count_after_a_change_of_the_durability() {
+        let mut follower = alone(Durability::Replicated, offset(5));
+        follower.begin(&assignment(RoleChange::Following { leader: None, epoch: LeaderEpoch::new(1) }, &[]));
+        follower.advance(offset(9), offset(5));
+        follower.set_durability(Durability::Fsync);
+        follower.advance(offset(12), offset(5));
+        assert_eq!(follower.counted_end(), offset(9));
+
+        follower.advance(offset(7), offset(5));
+        follower.advance(offset(12), offset(5));
+        assert_eq!(follower.counted_end(), offset(7), "truncated records no longer count");
     }
 
     proptest! {
