@@ -106,6 +106,7 @@ impl Controller {
             return Ok(objection);
         }
         let is_registered = self.metadata().image.nodes.contains_key(&node_id);
+        let is_new = node.is_empty || !(node.has_registered || is_registered);
         let may_join = is_by_operator
             || (node.joins_itself && (self.config.has_secret || self.config.initial_voters.contains_key(&node_id)));
         match known {
@@ -115,12 +116,12 @@ impl Controller {
                      its data directory is lost, run: tidegate cluster replace {node_id} --address {address}"
                 )));
             }
-            None if !node.is_empty && !is_registered => {
+            None if !is_new && !is_registered => {
                 return Ok(JoinReply::Refused(format!(
                     "node {node_id} was removed from the cluster; empty its data directory to add it again"
                 )));
             }
-            None if node.is_empty && !may_join => {
+            None if is_new && !may_join => {
                 return Ok(JoinReply::Wait(format!(
                     "the node does not join automatically; run: tidegate cluster add {address}"
                 )));

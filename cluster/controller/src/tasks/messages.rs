@@ -21,6 +21,9 @@ pub(super) struct NodeInfo {
     pub(super) cluster_id: Option<ClusterId>,
     /// Whether the node's metadata store is empty.
     pub(super) is_empty: bool,
+    /// Whether the node has ever registered with this data directory. Its metadata store can have entries before that,
+    /// from a controller that failed before it could commit the node's admission.
+    pub(super) has_registered: bool,
     pub(super) versions: Versions,
     /// Whether the node asks to join automatically, instead of waiting for an operator to add it. The cluster may still
     /// require an operator.

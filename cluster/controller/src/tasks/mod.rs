@@ -227,11 +227,13 @@ impl Controller {
     }
 
     async fn node_info(&self) -> Result<NodeInfo, QuorumError> {
+        let has_registered = self.config.new_cluster.is_none() || self.grants.lock().has_caught_up;
         Ok(NodeInfo {
             node: self.identity(),
             peer_address: self.config.peer_address.clone(),
             cluster_id: self.metadata().image.cluster_id.or(self.config.cluster_id),
             is_empty: self.quorum.is_empty().await?,
+            has_registered,
             versions: Versions::SUPPORTED,
             joins_itself: self.config.joins_itself,
         })

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tidegate_cluster::membership::controller::MemberChange;
+use tidegate_cluster::peer::message::Kind;
 use tidegate_cluster::{Gateway, MoveGoal, NewMove, NewTopic, PartitionName, ProposedMove};
 use tidegate_model::metadata::quorum::MetadataQuorum as _;
 use tidegate_storage::io::Crash;
@@ -15,6 +16,7 @@ use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{request_to, retry};
 use crate::disk::Disk;
+use crate::network::{Effect, Rule};
 use crate::trace::times_logged;
 use crate::workloads::Workload;
 use crate::world::world;
@@ -23,6 +25,7 @@ pub const ALL: &[Workload] = scenarios![
     a_wiped_voter_does_not_vote_until_it_is_replaced,
     two_wiped_voters_refuse_to_form_a_cluster,
     the_controller_is_removed,
+    a_node_joins_again_if_its_admission_was_not_committed,
     placement_knows_what_each_node_can_open,
 ];
 
@@ -116,6 +119,28 @@ async fn the_controller_is_removed() {
 
     until_healthy().await;
     assert_eq!(gateway_of(SPARE).describe_cluster().voters, [one, other, SPARE]);
+}
+
+/// The controller fails after it has sent the new membership only to the new node, whose store is then no longer empty.
+async fn a_node_joins_again_if_its_admission_was_not_committed() {
+    let [controller, one, other] = controller_and_others();
+    let effect = Effect::Hold(Kind::RaftAppend);
+    let rule = Rule { from: [controller].into(), to: [one, other].into(), effect, until: Duration::MAX };
+    world().network.lock().push(rule);
+    restart(SPARE);
+
+    let is_in_own_log = || {
+        let quorum = world().machine(SPARE).process()?.quorum.get()?;
+        Some(quorum.membership().members.contains_key(&SPARE))
+    };
+    while is_in_own_log() != Some(true) {
+        sleep(Duration::from_millis(5)).await;
+    }
+    kill_until_fenced(controller).await;
+    until_online(SPARE).await;
+
+    world().network.lock().clear();
+    restart(controller);
 }
 
 /// The new node can open only four partitions.
