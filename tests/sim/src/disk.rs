@@ -162,9 +162,11 @@ impl Disk {
         rules.iter().find_map(|rule| rule(access, path)).map_or(Ok(()), |kind| Err(kind.into()))
     }
 
-    /// Changes the last digit of a text file, which in a checkpoint belongs to the checksum.
-    pub fn damage_last_digit(&self, path: &Path) -> Option<()> {
+    /// Changes the last digit of an offset checkpoint's checksum. A checkpoint without entries has no checksum, and is
+    /// left intact.
+    pub fn damage_checksum(&self, path: &Path) -> Option<()> {
         let bytes = read_small(&self.files, path).ok()??;
+        memchr::memmem::find(&bytes, b"__checksum")?;
         self.files.flip_bit(path, bytes.iter().rposition(u8::is_ascii_digit)? as u64, 0).ok()
     }
 

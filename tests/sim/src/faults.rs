@@ -271,7 +271,7 @@ impl Fault {
                 let name = pick(&["replication-offset-checkpoint", "cleaner-offset-checkpoint"]);
                 info!("damaging {name}");
                 machine.crash(Crash::Kill, self.duration);
-                machine.disk().damage_last_digit(&Path::new(DATA_DIRECTORY).join(name));
+                machine.disk().damage_checksum(&Path::new(DATA_DIRECTORY).join(name));
             }
             FlippedBit | LostFiles => _ = self.damage_replica(machine),
             SlowDisk | StalledDisk | FullDisk | DiskErrors | FlakyDisk | MetadataStoreError => {

@@ -63,7 +63,7 @@ async fn damaged_checkpoints_of_a_node_are_replaced() {
     for (path, message) in cases {
         log.roll_until(|| trace::has_logged(" compacted partition=")).await;
         stop(C).await;
-        disk().damage_last_digit(path.as_ref()).unwrap();
+        disk().damage_checksum(path.as_ref()).unwrap();
         start(C).await;
         until_logged(&[message]).await;
         log.verify_recovery().await;
