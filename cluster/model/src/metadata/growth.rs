@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
+use tidegate_types::time::TimeBounds;
 
 /// How long a topic's earlier partition count is kept beyond the idempotency window, because nodes learn of a change
 /// late and their clocks differ.
@@ -30,11 +31,11 @@ impl EarlierCount {
 impl Growth {
     /// Records the partition count that a topic had before partitions were added at `now`, so that retried produce
     /// requests can be routed like their first attempt. Counts that are too old for any retry are dropped. The topic's
-    /// original count is always kept.
-    pub fn note(&mut self, partitions: u32, now: Timestamp, window_ms: i64) {
+    /// original count is always kept. If the time is uncertain, counts are kept longer.
+    pub fn note(&mut self, partitions: u32, now: TimeBounds, window_ms: i64) {
         let first = self.first();
-        self.0.retain(|earlier| Some(earlier.partitions) == first || earlier.is_recent(now, window_ms));
-        self.0.push(EarlierCount { partitions, until: now });
+        self.0.retain(|earlier| Some(earlier.partitions) == first || earlier.is_recent(now.earliest, window_ms));
+        self.0.push(EarlierCount { partitions, until: now.latest });
     }
 
     /// The topic's original partition count; `None` if no partitions were added.
@@ -57,13 +58,18 @@ mod tests {
     fn numbers_are_kept_for_the_window_of_keys() {
         let window = 4 * MARGIN_MS;
         let minute = |n| Timestamp::from_millis(n * MARGIN_MS);
+        let between = |earliest, latest| TimeBounds { earliest: minute(earliest), latest: minute(latest) };
         let mut growth = Growth::default();
-        growth.note(2, minute(0), window);
-        growth.note(3, minute(1), window);
+        growth.note(2, between(0, 0), window);
+        growth.note(3, between(-60, 1), window);
         assert_eq!(Vec::from_iter(growth.recent(minute(5), window)), [2, 3]);
         assert_eq!(Vec::from_iter(growth.recent(minute(6), window)), [3]);
 
-        growth.note(5, minute(7), window);
+        let mut uncertain = growth.clone();
+        uncertain.note(5, between(6, 60), window);
+        assert_eq!(Vec::from_iter(uncertain.recent(minute(6), window)), [3, 5]);
+
+        growth.note(5, between(7, 7), window);
         assert_eq!(
             serde_json::to_string(&growth).unwrap(),
             r#"[{"partitions":2,"until":0},{"partitions":5,"until":420000}]"#

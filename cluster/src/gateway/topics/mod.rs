@@ -235,7 +235,7 @@ impl Gateway {
 
         let added = chosen.unwrap_or_else(|| self.place_replicas(Some(topic.id), count, topic.replication_factor));
         let planned = self.plan_replicas(&added, topic.owner.as_ref())?;
-        let added_at = (!added.is_empty()).then(|| self.broker.now());
+        let added_at = (!added.is_empty()).then(|| self.clock().bounds());
         Ok((Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }, planned))
     }
 

@@ -49,6 +49,7 @@ pub const ALL: &[Workload] = scenarios![
     the_scan_ignores_a_torn_record_that_was_never_synced,
     a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried,
     a_node_that_is_unsure_of_the_time_accepts_current_timestamps,
+    partitions_added_by_a_node_with_a_wrong_clock_repeat_no_request,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -433,13 +434,16 @@ async fn a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried(
     assert_eq!(result.unwrap_err().code(), Some(ErrorCode::ProducerFenced));
 }
 
-/// C restarts with a clock that is ten days behind. It can compare that clock only with A's, so it cannot tell which of
-/// the two is wrong.
+/// C restarts with a wrong clock. It can compare that clock only with A's, so it cannot tell which of the two is wrong.
+async fn make_c_unsure_of_the_time(offset_days: i64) {
+    kill_until_fenced(B).await;
+    world().machine(C).state.lock().clock.wall_offset_ms = offset_days * 86_400_000;
+    world().machine(C).crash(Crash::Kill, Duration::ZERO);
+}
+
 async fn a_node_that_is_unsure_of_the_time_accepts_current_timestamps() {
     create_topic_on(&[A]).await;
-    kill_until_fenced(B).await;
-    world().machine(C).state.lock().clock.wall_offset_ms = -10 * 86_400_000;
-    world().machine(C).crash(Crash::Kill, Duration::ZERO);
+    make_c_unsure_of_the_time(-10).await;
 
     let timestamp = Some(gateway_of(A).now().millis());
     let write = |gateway: &'static Gateway| async move {
@@ -449,4 +453,33 @@ async fn a_node_that_is_unsure_of_the_time_accepts_current_timestamps() {
     };
     retry_on(C, write).await.unwrap();
     restart(B);
+}
+
+/// The time of each change decides how long nodes look for a request's first attempt in the earlier partitions.
+async fn partitions_added_by_a_node_with_a_wrong_clock_repeat_no_request() {
+    let grow = |partitions| {
+        move |gateway: &'static Gateway| async move {
+            let change = TopicChange { partitions: Some(partitions), config: BTreeMap::new() };
+            Ok(gateway.alter_topic(TOPIC, change).await?)
+        }
+    };
+    let write = |gateway: &'static Gateway| async move {
+        let topic = gateway.topic(TOPIC)?;
+        let options = ProduceOptions { identity: RequestIdentity::Key("key".to_owned()), ..ProduceOptions::default() };
+        let mut produce = gateway.produce(&topic, gateway.route(&topic, options).await?)?;
+        produce.push(&client::new_record(None, Some(b"value")))?;
+        let written = produce.submit()?.wait(Duration::from_secs(4)).await?.partitions.remove(0);
+        Ok((written.partition, written.receipt.unwrap().base_offset))
+    };
+    create_topic_on(&[A]).await;
+    retry_on(A, grow(2)).await.unwrap();
+    let first_attempt = retry_on(A, write).await.unwrap();
+
+    for (offset_days, partitions) in [(-10, 3), (10, 4)] {
+        make_c_unsure_of_the_time(offset_days).await;
+        retry_on(C, grow(partitions)).await.unwrap();
+    }
+    restart(B);
+    until_healthy().await;
+    assert_eq!(retry_on(B, write).await.unwrap(), first_attempt);
 }

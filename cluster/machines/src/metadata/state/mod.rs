@@ -21,6 +21,7 @@ use tidegate_model::security::AccountChange;
 use tidegate_model::security::principal::Principal;
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::cluster_config::ControllerConfig;
+use tidegate_types::time::TimeBounds;
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicName, cluster_config};
 
 use super::election::Effect;
@@ -306,7 +307,7 @@ impl MetadataState {
         &mut self,
         id: TopicId,
         partition_count: u32,
-        (added, added_at): (&[Vec<NodeId>], Option<Timestamp>),
+        (added, added_at): (&[Vec<NodeId>], Option<TimeBounds>),
         (set, unset): (&BTreeMap<String, String>, &BTreeSet<String>),
     ) -> Result<(), CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);

@@ -11,6 +11,7 @@ mod rejection;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use tidegate_types::time::TimeBounds;
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
@@ -99,7 +100,7 @@ pub enum Command {
         added: Vec<Vec<NodeId>>,
         /// When the partitions are added; `None` if there are no new partitions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        added_at: Option<Timestamp>,
+        added_at: Option<TimeBounds>,
         /// Configs to set.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         set: BTreeMap<String, String>,

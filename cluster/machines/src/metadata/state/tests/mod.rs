@@ -12,6 +12,7 @@ use proptest::prelude::*;
 use tidegate_model::metadata::history::HistoryChange;
 use tidegate_model::metadata::image::{BoundEpochs, KafkaAddress, NodeProcess, NodeState};
 use tidegate_types::producer_id::{CHECK_BITS, FIRST_ASSIGNED_EPOCH};
+use tidegate_types::time::TimeBounds;
 use tidegate_types::{ProducerSequence, Timestamp};
 use uuid::Uuid;
 
@@ -371,11 +372,12 @@ fn any_command() -> impl Strategy<Value = Command> {
         }),
         (0u8..6, 0u32..6, replicas(), name.clone(), -2i64..3, name).prop_map(
             move |(id, partition_count, ids, set, value, unset)| {
+                let now = Timestamp::from_millis(value);
                 Command::AlterTopic {
                     id: topic_id(id),
                     partition_count,
                     added: nodes(ids),
-                    added_at: Some(Timestamp::from_millis(value)),
+                    added_at: Some(TimeBounds { earliest: now, latest: now }),
                     set: BTreeMap::from([(set.to_owned(), value.to_string())]),
                     unset: BTreeSet::from([unset.to_owned()]),
                 }
