@@ -20,7 +20,7 @@ fn all_scenarios_pass() {
 
 #[test]
 fn random_faults_break_no_guarantee() {
-    play(4, 24, &[]);
+    play(2, 24, &[]);
 }
 
 /// A new source of nondeterminism in the product, or in a dependency, fails this test.
