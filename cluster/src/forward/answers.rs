@@ -175,8 +175,9 @@ impl OwnPartitions {
         let found = replica.read::<Bytes>(range, memory).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {
-            // A running truncation may have opened a transaction again. Only the leader can say that a range is empty.
-            if found.next == range.from && replica.reader().has_transactions() {
+            // Only the leader can say that a range is empty. A running repair may already have removed the records, and
+            // a running truncation may have opened a transaction again.
+            if found.next == range.from && (range.from < range.to || replica.reader().has_transactions()) {
                 return None;
             }
             metrics::counter!("tidegate_follower_read_bytes_total").increment(found.batches.len() as u64);

@@ -1,6 +1,8 @@
 //! Logs that diverge or lose records unless followers truncate by leader epoch, as in Kafka's KIP-279 and KAFKA-20961,
 //! and logs whose oldest records are deleted.
 
+use tidegate_types::Offset;
+
 use super::*;
 use crate::disk::Access;
 use crate::scenarios::steps::stop;
@@ -15,9 +17,13 @@ pub const ALL: &[Workload] = scenarios![
     a_trim_waits_for_the_followers,
     a_follower_copies_the_records_that_its_repair_has_removed,
     a_follower_drops_the_batches_that_arrive_during_its_repair,
+    a_reader_skips_no_record_during_the_repair_of_a_follower,
     a_follower_that_has_lost_records_in_a_repair_does_not_lead,
     a_follower_that_restarts_after_its_repair_does_not_lead,
 ];
+
+/// A position in a segment file.
+const WITHIN_FIRST_BATCH: u64 = 65;
 
 /// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one
 /// lacks. With more changes, the follower needs several rounds to find the last common one. The elections are unclean,
@@ -150,8 +156,7 @@ async fn lose_a_record_on_a_follower(third_replica: NodeId) {
     let errors = disk.fail(Access::Sync, &format!("{TOPIC}-0/{:020}.log", 0), std::io::ErrorKind::Other);
     assert_eq!(write(B, "m1").await, Ok(0));
 
-    let within_first_batch = 65;
-    disk.files.flip_bit(format!("/data/{TOPIC}-0/{:020}.log", 0).as_ref(), within_first_batch, 0).unwrap();
+    disk.files.flip_bit(format!("/data/{TOPIC}-0/{:020}.log", 0).as_ref(), WITHIN_FIRST_BATCH, 0).unwrap();
     while !has_logged("the log rejects writes") {
         sleep(Duration::from_millis(5)).await;
     }
@@ -175,6 +180,30 @@ async fn a_follower_drops_the_batches_that_arrive_during_its_repair() {
     assert_eq!(write(B, "m2").await, Ok(1));
     world().machine(C).disk().speed_up();
     assert_eq!(converged().await, ["m1", "m2"]);
+}
+
+/// Until the repair has finished, C's offsets still include the record that it has removed. A reader on C must not take
+/// that offset for a gap from compaction.
+async fn a_reader_skips_no_record_during_the_repair_of_a_follower() {
+    lose_a_record_on_a_follower(A).await;
+    world().machine(C).disk().behaviour.lock().sync = Duration::from_millis(200);
+
+    let segment = format!("/data/{TOPIC}-0/{:020}.log", 0);
+    while !has_logged("the log accepts writes again") {
+        sleep(Duration::from_millis(5)).await;
+        // A read of the torn record would mark the replica as damaged.
+        if read_file(C, &segment).len() > WITHIN_FIRST_BATCH as usize {
+            continue;
+        }
+
+        let read = spawn(C, |gateway| async move {
+            let log = gateway.open_or_await_log(&gateway.topic(TOPIC).unwrap(), FIRST).await.unwrap();
+            log.read(Offset::ZERO, 1_000, gateway.response_memory()).await
+        });
+        let (batches, _) = read.await.unwrap().unwrap().unwrap();
+        assert_eq!(decode(&batches, 0).len(), 1);
+    }
+    assert_eq!(converged().await, ["m1"]);
 }
 
 /// C is still in sync when the leader dies, so the controller elects it.
