@@ -175,11 +175,6 @@ impl OwnPartitions {
         let found = replica.read::<Bytes>(range, memory).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {
-            // Only the leader can say that a range is empty. A running repair may already have removed the records, and
-            // a running truncation may have opened a transaction again.
-            if found.next == range.from && (range.from < range.to || replica.reader().has_transactions()) {
-                return None;
-            }
             metrics::counter!("tidegate_follower_read_bytes_total").increment(found.batches.len() as u64);
         }
         Some((found.batches, found.next))
@@ -283,11 +278,15 @@ pub(super) async fn search(
     end: Offset,
 ) -> Result<Option<(Offset, Timestamp)>, Error> {
     let reader = partition.reader().clone();
-    let find = move || match search {
-        Search::Timestamp(millis) => reader.find_timestamp(Timestamp::from_millis(millis), end),
-        Search::MaxTimestamp => reader.find_max_timestamp(end),
+    let find = move || {
+        let found = match search {
+            Search::Timestamp(millis) => reader.find_timestamp(Timestamp::from_millis(millis), end)?,
+            Search::MaxTimestamp => reader.find_max_timestamp(end)?,
+        };
+        // A running repair may have removed the right record, which other replicas still have.
+        if reader.reaches(end)? { Ok(found) } else { Err(Error::LeaderUnavailable) }
     };
-    Ok(searches_of(partition).read(find).await??)
+    searches_of(partition).read(find).await?
 }
 
 /// The offset at which the last `count` records before `end` start.

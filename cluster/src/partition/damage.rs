@@ -28,6 +28,8 @@ impl Partition {
     ///
     /// # Errors
     /// As [`read()`]. [`Error::is_damage`] tells whether another replica has to be asked.
+    /// [`Error::LeaderUnavailable`] if the log has lost the range, because a repair or a truncation shortens the log
+    /// before the partition's offsets are updated.
     pub(crate) async fn read<T: Batches>(
         &self,
         range: ReadRange,
@@ -36,6 +38,10 @@ impl Partition {
         let found = read::<T>(&self.reader, range, in_flight).await;
         let has_others = !self.offsets().is_sole_replica();
         let found = if has_others { self.verified(found)? } else { found? };
+        if range.from < range.to && found.as_ref().is_some_and(|(_, next)| *next <= range.from) {
+            return Err(Error::LeaderUnavailable);
+        }
+
         Ok(found.map(|(batches, next)| Found {
             is_verified: has_others && batches.in_memory().is_some(),
             batches,

@@ -58,7 +58,7 @@ impl Cursor {
         let mut found = self.partition.read::<T>(range, leaders, memory).await?;
         range.to = end;
         // Compaction has removed the batches of these offsets, or markers have taken some of them.
-        let is_short = |found: &mut Found<T>| found.next == self.next || headers(found).any(|it| it.is_control());
+        let is_short = |found: &mut Found<T>| found.batches.length() == 0 || headers(found).any(|it| it.is_control());
         if to < end && found.take_if(is_short).is_some() {
             found = Box::pin(self.partition.read(range, leaders, memory)).await?;
         }

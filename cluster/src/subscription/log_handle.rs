@@ -223,10 +223,7 @@ impl LogHandle {
         let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
         let range = ReadRange { from, to: end, max_bytes, isolation: self.version.bound.isolation() };
         let found = self.partition.read::<Bytes>(range, &self.context.leaders, memory).await;
-        // If the read did not advance, compaction has removed all records up to the end.
-        let to_end =
-            |Found { batches, next, .. }: Found<Bytes>| (batches, if next > from { next } else { end.max(from) });
-        Ok(found.map_err(|error| self.explain(error))?.map(to_end))
+        Ok(found.map_err(|error| self.explain(error))?.map(|Found { batches, next, .. }| (batches, next)))
     }
 
     /// Counts records and bytes that were sent to a reader.

@@ -9,6 +9,7 @@ use super::LogReader;
 use super::file_range::{FileRange, Located};
 use super::window::{ReadMode, ReadResult};
 use crate::Error;
+use crate::segment::list::after_gap;
 use crate::transactions::{AbortedBatches, AbortedList, AbortedTransaction, OpenTransaction, StableEnds, end_of};
 
 /// The maximum number of segment byte ranges that one read-committed fetch of a partition returns. It is limited
@@ -107,7 +108,7 @@ impl LogReader {
         mode: ReadMode,
     ) -> Result<Located, Error> {
         let mut ranges: Vec<FileRange> = Vec::new();
-        let mut next_offset = offsets.end;
+        let mut next_offset = after_gap(&self.segments(), offsets.clone());
         let is_read = self.each_header(offsets.clone(), mode, |header, place| {
             if !aborted.contains(header) && !ranges.last_mut().is_some_and(|last| last.join(&place)) {
                 ranges.push(place);
@@ -218,4 +219,28 @@ fn remove_aborted(bytes: &mut Bytes, aborted: &AbortedBatches) {
     }
     // Drop the spare capacity, because callers account for memory by length.
     *bytes = kept.into_boxed_slice().into();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use tidegate_types::{Moment, Timestamp};
+
+    use super::*;
+    use crate::segment::arrivals::LogClock;
+    use crate::segment::list::SegmentList;
+
+    /// A repair can remove the batches between the search for their range and the search for the aborted ones.
+    #[test]
+    fn offsets_beyond_the_end_of_the_log_are_not_skipped_as_aborted() {
+        let clock = LogClock::new(Moment { wall: Timestamp::from_millis(0), monotonic: Duration::ZERO });
+        let reader = LogReader::new(Arc::new(SegmentList::new(Vec::new(), Offset::ZERO, clock)));
+        let removed = Offset::ZERO..Offset::ZERO.next();
+        let aborted = AbortedList::default().batches_in(removed.clone());
+
+        let found = reader.locate_without(&aborted, removed, ReadMode::Blocking).unwrap();
+        assert!(matches!(found, Located::Ranges { next_offset: Offset::ZERO, .. }), "{found:?}");
+    }
 }

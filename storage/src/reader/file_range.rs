@@ -19,7 +19,7 @@ use crate::io::File;
 use crate::segment::Segment;
 use crate::segment::cache::OpenSegment;
 use crate::segment::index::IndexEntry;
-use crate::segment::list::holding;
+use crate::segment::list::{after_gap, holding};
 
 /// A byte range of an open segment file, through which batches can be sent without copying them into memory. Cheap to
 /// clone.
@@ -235,7 +235,7 @@ pub enum Located {
         /// One range for each segment, or more if aborted batches are left out. The first batch may begin before the
         /// requested offset.
         ranges: Vec<FileRange>,
-        /// The offset after the last batch, at which the next read begins.
+        /// The offset after the last batch or after a gap, at which the next read begins.
         next_offset: Offset,
     },
     /// The read would have to wait for the disk.
@@ -269,6 +269,15 @@ impl LogReader {
     /// [`Error::Io`], or [`Error::Corrupt`] if the file has no valid batch where one should be.
     pub fn locate(&self, start: Offset, upper: Offset, max_bytes: usize, mode: ReadMode) -> Result<Located, Error> {
         self.shared.read(|| self.locate_once(start, upper, max_bytes, mode))
+    }
+
+    /// Whether the log end offset is at least `end`. Waits for the disk.
+    ///
+    /// # Errors
+    /// Same as [`LogReader::locate`].
+    pub fn reaches(&self, end: Offset) -> Result<bool, Error> {
+        let found = self.locate(end.saturating_sub(1), end, 1, ReadMode::Blocking)?;
+        Ok(!matches!(found, Located::Ranges { next_offset, .. } if next_offset < end))
     }
 
     fn locate_once(&self, start: Offset, upper: Offset, max_bytes: usize, mode: ReadMode) -> Result<Located, Error> {
@@ -306,9 +315,13 @@ impl LogReader {
                 next_offset = part.next_offset;
                 room = room.saturating_sub(bytes);
             }
-            if !part.is_to_end || room == 0 {
+            if !part.is_to_end || (room == 0 && !ranges.is_empty()) {
                 break;
             }
+        }
+
+        if ranges.is_empty() {
+            next_offset = after_gap(&segments, start..upper);
         }
         Ok(Located::Ranges { ranges, next_offset })
     }

@@ -9,7 +9,7 @@ use tidegate_types::{BatchError, Offset, StoredBatch, Timestamp};
 
 use crate::Error;
 use crate::segment::Segment;
-use crate::segment::list::{SegmentList, holding};
+use crate::segment::list::{SegmentList, after_gap, holding};
 use crate::segment::time_index::TimeEntry;
 use crate::transactions::{AbortedBatches, AbortedList};
 
@@ -64,6 +64,7 @@ impl LogReader {
     /// there is one.
     ///
     /// A read returns batches from one segment only, so a short result does not mean that the range is exhausted.
+    /// An empty result advances the next offset past a gap from compaction, but not past the end of the log.
     ///
     /// # Errors
     /// [`Error::Io`], or [`Error::Corrupt`] if the file has no valid batch where one should be.
@@ -89,7 +90,7 @@ impl LogReader {
                 Ok(found) => return Ok(found),
             }
         }
-        Ok(ReadResult::Batches { bytes: Bytes::new(), next_offset: start })
+        Ok(ReadResult::Batches { bytes: Bytes::new(), next_offset: after_gap(&segments, start..upper) })
     }
 
     /// The first record below `upper` with a timestamp of at least `timestamp`. Timestamps may be in any order. Markers

@@ -10,7 +10,7 @@ use super::committed::Isolation;
 use super::file_range::{FileRange, Located};
 use super::window::ReadMode;
 use crate::Error;
-use crate::segment::list::holding;
+use crate::segment::list::{after_gap, holding};
 use crate::transactions::{AbortedBatches, AbortedList, end_of};
 
 /// The maximum number of segment byte ranges that `locate_records` returns for one partition. It is small because a
@@ -99,12 +99,12 @@ impl LogReader {
         aborted: Option<&AbortedList>,
         mode: ReadMode,
     ) -> Result<Located, Error> {
-        let active_base = self.shared.segments.load().last().map_or(offsets.start, |active| active.base);
+        let gap_end = after_gap(&self.shared.segments.load(), offsets.clone());
         let mut selection = Selection { ranges: Vec::new(), next_offset: offsets.start, room: max_bytes as u64, mode };
         let mut scope: Option<Scope> = None;
         let mut flow = ControlFlow::Continue(());
 
-        let is_read = self.each_header(offsets.clone(), mode, |header, place| {
+        let is_read = self.each_header(offsets, mode, |header, place| {
             flow = selection.visit(scope.get_or_insert_with(|| Scope::new(header, aborted)), header, place);
             flow.map_break(drop)
         })?;
@@ -114,8 +114,7 @@ impl LogReader {
 
         let Selection { ranges, mut next_offset, .. } = selection;
         if flow.is_continue() {
-            // Only a sealed segment can end with a gap.
-            next_offset = next_offset.max(offsets.end.min(active_base));
+            next_offset = next_offset.max(gap_end);
         }
         Ok(Located::Ranges { ranges, next_offset })
     }

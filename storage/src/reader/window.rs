@@ -30,7 +30,7 @@ pub enum ReadResult {
     Batches {
         /// The batches. The first one may begin before the requested offset.
         bytes: Bytes,
-        /// The offset after the last batch, at which the next read begins.
+        /// The offset after the last batch or after a gap, at which the next read begins.
         next_offset: Offset,
     },
     /// The read would have to wait for the disk.

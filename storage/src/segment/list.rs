@@ -1,6 +1,7 @@
 //! The segments of a log as its readers see them. The log's writer replaces the list; readers take a snapshot of it
 //! without a lock.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -119,4 +120,10 @@ impl SegmentList {
 /// The index of the segment that holds `start`; 0 if `start` lies before all segments.
 pub(crate) fn holding(segments: &[Arc<Segment>], start: Offset) -> usize {
     segments.partition_point(|segment| segment.base <= start).saturating_sub(1)
+}
+
+/// The offset at which a reader continues after it has found no batch in `offsets`. Only sealed segments have gaps, so
+/// offsets that are missing from the last segment are not skipped: they have not been written yet, or were truncated.
+pub(crate) fn after_gap(segments: &[Arc<Segment>], offsets: Range<Offset>) -> Offset {
+    segments.last().map_or(offsets.start, |last| last.base.min(offsets.end).max(offsets.start))
 }

@@ -222,7 +222,7 @@ fn assert_whole(log: &PartitionLog, model: &Model, now: i64) {
         let Located::Ranges { ranges, next_offset } = found else { panic!() };
         let bytes: Vec<u8> = ranges.iter().flat_map(|range| range.read().unwrap()).collect();
         if bytes.is_empty() {
-            assert_eq!(next_offset, offset(from), "there is nothing below {upper}");
+            assert_eq!(next_offset, upper, "the reader continues after the gap");
         } else {
             entries(bytes.into(), offset(from), Some(next_offset));
         }

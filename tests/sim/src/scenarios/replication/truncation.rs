@@ -1,6 +1,8 @@
 //! Logs that diverge or lose records unless followers truncate by leader epoch, as in Kafka's KIP-279 and KAFKA-20961,
 //! and logs whose oldest records are deleted.
 
+use tidegate_cluster::StartPosition;
+use tidegate_model::error::Error;
 use tidegate_types::Offset;
 
 use super::*;
@@ -18,6 +20,9 @@ pub const ALL: &[Workload] = scenarios![
     a_follower_copies_the_records_that_its_repair_has_removed,
     a_follower_drops_the_batches_that_arrive_during_its_repair,
     a_reader_skips_no_record_during_the_repair_of_a_follower,
+    a_reader_skips_no_record_during_the_repair_of_the_leader,
+    a_forwarded_read_skips_no_record_during_the_repair_of_the_leader,
+    a_timestamp_lookup_skips_no_record_during_the_repair_of_the_leader,
     a_follower_that_has_lost_records_in_a_repair_does_not_lead,
     a_follower_that_restarts_after_its_repair_does_not_lead,
 ];
@@ -150,11 +155,11 @@ fn starts_at(node: NodeId, offset: u64) -> bool {
 }
 
 /// C acknowledges a record without a sync. The later sync fails and tears the record, so the repair removes it.
-async fn lose_a_record_on_a_follower(third_replica: NodeId) {
-    start(&[B, C, third_replica], &[("durability", "replicated"), ("flush.ms", "300")]).await;
+async fn lose_a_record_on_c(replicas: [NodeId; 3]) {
+    start(&replicas, &[("durability", "replicated"), ("flush.ms", "300")]).await;
     let disk = world().machine(C).disk();
     let errors = disk.fail(Access::Sync, &format!("{TOPIC}-0/{:020}.log", 0), std::io::ErrorKind::Other);
-    assert_eq!(write(B, "m1").await, Ok(0));
+    assert_eq!(write(replicas[0], "m1").await, Ok(0));
 
     disk.files.flip_bit(format!("/data/{TOPIC}-0/{:020}.log", 0).as_ref(), WITHIN_FIRST_BATCH, 0).unwrap();
     while !has_logged("the log rejects writes") {
@@ -165,14 +170,14 @@ async fn lose_a_record_on_a_follower(third_replica: NodeId) {
 
 /// The partition is idle, so the fetch that C has sent before the repair would wait forever.
 async fn a_follower_copies_the_records_that_its_repair_has_removed() {
-    lose_a_record_on_a_follower(A).await;
+    lose_a_record_on_c([B, C, A]).await;
     until("C has repaired its log", || has_logged("the log accepts writes again")).await;
     assert_eq!(converged().await, ["m1"]);
 }
 
 /// The batches start after the removed record, whose offset must not pass for a gap from compaction.
 async fn a_follower_drops_the_batches_that_arrive_during_its_repair() {
-    lose_a_record_on_a_follower(A).await;
+    lose_a_record_on_c([B, C, A]).await;
     world().machine(C).disk().behaviour.lock().sync = Duration::from_millis(200);
     let until_the_repair_runs = Duration::from_millis(150);
     sleep(until_the_repair_runs).await;
@@ -182,33 +187,75 @@ async fn a_follower_drops_the_batches_that_arrive_during_its_repair() {
     assert_eq!(converged().await, ["m1", "m2"]);
 }
 
-/// Until the repair has finished, C's offsets still include the record that it has removed. A reader on C must not take
-/// that offset for a gap from compaction.
-async fn a_reader_skips_no_record_during_the_repair_of_a_follower() {
-    lose_a_record_on_a_follower(A).await;
-    world().machine(C).disk().behaviour.lock().sync = Duration::from_millis(200);
-
-    let segment = format!("/data/{TOPIC}-0/{:020}.log", 0);
-    while !has_logged("the log accepts writes again") {
+/// Returns while the repair is still running, so C's offsets still include the record. An earlier read would find the
+/// torn record, and mark the replica as damaged.
+async fn until_the_repair_has_removed_the_record() {
+    world().machine(C).disk().behaviour.lock().restructure = Duration::from_millis(200);
+    let is_empty = |gateway: &'static Gateway| async move {
+        gateway.topic_stats().iter().any(|stats| stats.topic.as_str() == TOPIC && stats.size_bytes == 0)
+    };
+    while !spawn(C, is_empty).await.unwrap() {
         sleep(Duration::from_millis(5)).await;
-        // A read of the torn record would mark the replica as damaged.
-        if read_file(C, &segment).len() > WITHIN_FIRST_BATCH as usize {
-            continue;
-        }
-
-        let read = spawn(C, |gateway| async move {
-            let log = gateway.open_or_await_log(&gateway.topic(TOPIC).unwrap(), FIRST).await.unwrap();
-            log.read(Offset::ZERO, 1_000, gateway.response_memory()).await
-        });
-        let (batches, _) = read.await.unwrap().unwrap().unwrap();
-        assert_eq!(decode(&batches, 0).len(), 1);
     }
+    assert!(!has_logged("the log accepts writes again"));
+}
+
+/// A reader must not take the removed offset for a gap from compaction, because the other replicas have the record.
+async fn read_during_the_repair(reader: NodeId) {
+    until_the_repair_has_removed_the_record().await;
+
+    let read = spawn(reader, |gateway| async move {
+        let log = gateway.open_or_await_log(&gateway.topic(TOPIC).unwrap(), FIRST).await.unwrap();
+        log.read(Offset::ZERO, 1_000, gateway.response_memory()).await
+    });
+    match read.await.unwrap() {
+        Ok(found) => assert_eq!(decode(&found.unwrap().0, 0).len(), 1),
+        Err(error) => assert!(matches!(error, Error::LeaderUnavailable), "{error}"),
+    }
+
+    heal();
     assert_eq!(converged().await, ["m1"]);
+}
+
+async fn a_reader_skips_no_record_during_the_repair_of_a_follower() {
+    lose_a_record_on_c([B, C, A]).await;
+    read_during_the_repair(C).await;
+}
+
+/// C stays the leader, because its request to resign does not reach the controller.
+async fn lose_a_record_on_the_leader() {
+    lengthen_sessions().await;
+    lose_a_record_on_c([C, B, D]).await;
+    cut(C, A);
+}
+
+async fn a_reader_skips_no_record_during_the_repair_of_the_leader() {
+    lose_a_record_on_the_leader().await;
+    read_during_the_repair(C).await;
+}
+
+async fn a_forwarded_read_skips_no_record_during_the_repair_of_the_leader() {
+    lose_a_record_on_the_leader().await;
+    read_during_the_repair(A).await;
+}
+
+/// The log's end would be the wrong answer, because a reader that starts there misses the record.
+async fn a_timestamp_lookup_skips_no_record_during_the_repair_of_the_leader() {
+    lose_a_record_on_the_leader().await;
+    until_the_repair_has_removed_the_record().await;
+
+    let lookup = spawn(C, |gateway| async move {
+        let log = gateway.open_or_await_log(&gateway.topic(TOPIC).unwrap(), FIRST).await.unwrap();
+        log.resolve(StartPosition::Timestamp(0)).await
+    });
+    let found = lookup.await.unwrap();
+    assert!(matches!(found, Err(Error::LeaderUnavailable)), "{found:?}");
+    heal();
 }
 
 /// C is still in sync when the leader dies, so the controller elects it.
 async fn a_follower_that_has_lost_records_in_a_repair_does_not_lead() {
-    lose_a_record_on_a_follower(A).await;
+    lose_a_record_on_c([B, C, A]).await;
     hold_replication(C, B);
     until("C has repaired its log", || has_logged("the log accepts writes again")).await;
 
@@ -220,7 +267,7 @@ async fn a_follower_that_has_lost_records_in_a_repair_does_not_lead() {
 
 /// C remembers its loss only in memory. That is enough, because the controller compares the logs of restarted replicas.
 async fn a_follower_that_restarts_after_its_repair_does_not_lead() {
-    lose_a_record_on_a_follower(D).await;
+    lose_a_record_on_c([B, C, D]).await;
     hold_replication(C, B);
     until("C has repaired its log", || has_logged("the log accepts writes again")).await;
 
