@@ -13,6 +13,17 @@ use crate::stored::append::{AppendReceipt, AppendReply};
 pub(super) struct PendingAcks {
     /// The appends awaiting acknowledgement, ordered by last offset.
     queue: VecDeque<(AppendReply, AppendReceipt)>,
+    /// Ordered by `log_end`.
+    rejections: VecDeque<Rejection>,
+}
+
+/// An append that is rejected because of records that the high watermark has not passed yet.
+#[derive(Debug)]
+pub(super) struct Rejection {
+    pub(super) reply: AppendReply,
+    pub(super) error: Error,
+    /// The log end offset when the append was checked.
+    pub(super) log_end: Offset,
 }
 
 impl PendingAcks {
@@ -22,20 +33,32 @@ impl PendingAcks {
         self.queue.insert(place, (reply, receipt));
     }
 
-    /// Acknowledges the appends whose records all lie below the high watermark.
+    pub(super) fn push_rejection(&mut self, rejection: Rejection) {
+        self.rejections.push_back(rejection);
+    }
+
+    /// Acknowledges the appends whose records all lie below the high watermark, and sends the rejections that depend
+    /// only on such records.
     pub(super) fn release(&mut self, high_watermark: Offset, key_window_ms: impl Fn() -> i64) {
         while let Some((reply, receipt)) = self.queue.pop_front_if(|(_, receipt)| receipt.last_offset < high_watermark)
         {
             reply.send(Ok(receipt.with_key_window(&key_window_ms)));
         }
+        while let Some(rejection) = self.rejections.pop_front_if(|rejection| rejection.log_end <= high_watermark) {
+            rejection.reply.send(Err(rejection.error));
+        }
     }
 
     /// Fails the appends whose last record lies at or after `from`. An append with records below `log_end` gets an
-    /// unknown outcome instead of `error`, because those records may still be replicated.
+    /// unknown outcome instead of `error`, because those records may still be replicated. A rejection that depends
+    /// on a record at or after `from` becomes a retryable error.
     pub(super) fn fail(&mut self, from: Offset, log_end: Offset, error: &Error) {
         let first = self.queue.partition_point(|(_, receipt)| receipt.last_offset < from);
         for (reply, receipt) in self.queue.drain(first..) {
             reply.send(Err(if receipt.base_offset < log_end { Error::WriteOutcomeUnknown } else { error.clone() }));
+        }
+        while let Some(rejection) = self.rejections.pop_back_if(|rejection| rejection.log_end > from) {
+            rejection.reply.send(Err(Error::LeaderUnavailable));
         }
     }
 }

@@ -11,7 +11,7 @@ mod transactions;
 
 use std::collections::VecDeque;
 
-use tidegate_model::error::Error;
+use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::marker::Marker;
 use tidegate_model::metadata::image::BoundEpochs;
 use tidegate_storage::PartitionLog;
@@ -20,7 +20,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, RecordBatch, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
-use super::pending_acks::PendingAcks;
+use super::pending_acks::{PendingAcks, Rejection};
 use super::replication::high_watermark::{HighWatermark, PartitionOffsets};
 use super::replication::in_sync::{InSyncContext, Proposal};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
@@ -250,7 +250,7 @@ impl Leader {
             // Check the condition only after deduplication, because a retry's original has made the condition false.
             Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end(), epoch) {
                 Ok(()) => return self.write(append, None, write, state, context),
-                Err(error) => return append.reply.send(Err(error)),
+                Err(error) => return self.reject(append.reply, error, write.end()),
             },
             Decision::Resume { first, written } => {
                 return self.write(append, Some((first, written)), write, state, context);
@@ -383,6 +383,18 @@ impl Leader {
             _ if receipt.last_offset < safe_end => reply.send(Ok(receipt)),
             Acks::All => self.pending.push(reply, receipt),
             Acks::None | Acks::Leader => write.reply_unsynced(reply, receipt),
+        }
+    }
+
+    /// Rejects an append. With `acks=all`, a failed condition is reported only once the high watermark has reached
+    /// `log_end`. Until then, a failover could remove the conflicting records, and a delayed attempt of the same
+    /// request could succeed after the client was told that it had failed.
+    fn reject(&mut self, reply: AppendReply, error: Error, log_end: Offset) {
+        let is_condition = matches!(error, Error::Transaction(TransactionError::ConditionFailed { .. }));
+        if is_condition && reply.acks == Acks::All && self.high_watermark.get() < log_end {
+            self.pending.push_rejection(Rejection { reply, error, log_end });
+        } else {
+            reply.send(Err(error));
         }
     }
 

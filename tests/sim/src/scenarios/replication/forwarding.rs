@@ -23,6 +23,7 @@ pub const ALL: &[Workload] = scenarios![
     queued_appends_follow_the_leadership,
     a_redirected_append_keeps_its_condition,
     a_replaced_leader_refuses_no_written_condition,
+    an_unreplicated_record_fails_no_condition,
     records_are_read_in_the_rack,
 ];
 
@@ -284,6 +285,26 @@ async fn a_replaced_leader_refuses_no_written_condition() {
     heal();
     assert_eq!(offset_of(repeated).await, Ok(1));
     assert_eq!(converged().await, ["m1", "m2"]);
+}
+
+/// The record is lost with its leader, so the next leader accepts the same request. A rejection would have told the
+/// client that the request can never succeed, although an earlier attempt may still be on its way.
+async fn an_unreplicated_record_fails_no_condition() {
+    start(&[B, C, D], &[]).await;
+    hold_replication(C, B);
+    hold_replication(D, B);
+    assert_eq!(write_with_leader_ack(B, "lost").await, Ok(0));
+
+    let options = ProduceOptions { expected_offset: Some(Offset::ZERO), ..options() };
+    let conditional = submit_to(A, TOPIC, "m1", options.clone());
+    sleep(Duration::from_millis(500)).await;
+    kill_until_fenced(B).await;
+    assert_eq!(offset_of(conditional).await, Err(ErrorCode::WriteTimeout));
+
+    heal();
+    assert_eq!(offset_of(submit_to(A, TOPIC, "m1", options)).await, Ok(0));
+    restart(B);
+    assert_eq!(converged().await, ["m1"]);
 }
 
 /// A node without a replica reads from the follower in its rack, and from the leader if that follower does not answer.
