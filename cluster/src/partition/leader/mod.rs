@@ -231,7 +231,7 @@ impl Leader {
 
         let required_offset = append.payload.as_ref().and_then(Payload::required_offset);
         if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
-            return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
+            return self.reject(append.reply, Error::OffsetMismatch { expected, end: write.end() }, write.end());
         }
         let mut decision = decide(&append, state, context.bound_epochs);
         if let Some((producer, _)) = append.sequences.first().filter(|_| append.is_in_order) {
@@ -390,7 +390,10 @@ impl Leader {
     /// `log_end`. Until then, a failover could remove the conflicting records, and a delayed attempt of the same
     /// request could succeed after the client was told that it had failed.
     fn reject(&mut self, reply: AppendReply, error: Error, log_end: Offset) {
-        let is_condition = matches!(error, Error::Transaction(TransactionError::ConditionFailed { .. }));
+        let is_condition = matches!(
+            error,
+            Error::OffsetMismatch { .. } | Error::Transaction(TransactionError::ConditionFailed { .. })
+        );
         if is_condition && reply.acks == Acks::All && self.high_watermark.get() < log_end {
             self.pending.push_rejection(Rejection { reply, error, log_end });
         } else {

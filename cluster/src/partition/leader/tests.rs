@@ -65,26 +65,34 @@ impl Fixture {
         result
     }
 
+    fn next_write(&mut self) -> WriteBatch {
+        let context = LeaderContext {
+            config: &self.config,
+            bound_epochs: &self.bound_epochs,
+            partition_count: 2,
+            deleted_end: Offset::ZERO,
+            is_writable: true,
+            now: NOW,
+            instant: self.instant,
+        };
+        self.leader.next_write(&self.log, context)
+    }
+
+    fn sync(&mut self) {
+        self.log.sync().unwrap();
+        self.leader.advance(&self.log);
+        self.leader.release();
+    }
+
     /// Writes until the queue is empty.
     fn write(&mut self) {
         loop {
-            let context = LeaderContext {
-                config: &self.config,
-                bound_epochs: &self.bound_epochs,
-                partition_count: 2,
-                deleted_end: Offset::ZERO,
-                is_writable: true,
-                now: NOW,
-                instant: self.instant,
-            };
-            let mut write = self.leader.next_write(&self.log, context);
+            let mut write = self.next_write();
             if write.is_empty() {
                 return;
             }
             write.run(&mut self.log, &Counts::new()).unwrap();
-            self.log.sync().unwrap();
-            self.leader.advance(&self.log);
-            self.leader.release();
+            self.sync();
         }
     }
 
@@ -419,6 +427,27 @@ fn conditions_count_records() {
     expect_last(&[Batch(0, 0), If(1, &Batch(0, 1))], Ok(1));
     expect_last(&[If(0, &Numbered(0)), If(0, &Numbered(0))], Ok(0));
     expect_last(&[If(0, &Batch(0, 0)), If(0, &Batch(0, 0))], Ok(0));
+}
+
+/// A client that retries a copy takes the mismatch as proof that its first attempt was written.
+#[test]
+fn an_offset_mismatch_waits_for_the_high_watermark() {
+    let mut source = Fixture::new(TopicConfig::default());
+    let _written = source.numbered(1, 0);
+    source.write();
+    let read = source.log.reader().read(Offset::ZERO, Offset::MAX, 1, ReadMode::Blocking);
+    let Ok(ReadResult::Batches { bytes, .. }) = read else { panic!("{read:?}") };
+    let stored = StoredBatches::new(bytes).next().unwrap().unwrap();
+    let copy = || Payload::Batches(vec![RecordBatch::from_peer(&stored, true).unwrap()]);
+
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let mut attempts = [fixture.append(copy()), fixture.append(copy())];
+    fixture.next_write().run(&mut fixture.log, &Counts::new()).unwrap();
+    assert!(fixture.next_write().is_empty());
+    assert_eq!(attempts.each_mut().map(Pending::answer), [None, None]);
+
+    fixture.sync();
+    assert_eq!(attempts.each_mut().map(Pending::answer), [at(0), Some(Err(ErrorCode::OffsetMismatch))]);
 }
 
 /// The controller starts a new epoch with the same leader when it discards a damaged follower. It then ignores a

@@ -179,16 +179,19 @@ async fn a_leader_that_hands_over_is_not_leading() {
 /// longest time.
 async fn a_stop_waits_for_the_hand_over() {
     let pending = start_with_pending_write(D).await;
-    let start = os::now();
     let process = world().machine(B).process().unwrap();
-    process.terminate.cancel();
+    let terminate = process.terminate.clone();
 
-    let has_ended = spawn(B, |gateway| async move {
+    // The time is measured on the node, because its clock may run faster than the simulator's.
+    let stop = spawn(B, |gateway| async move {
+        let start = tokio::time::Instant::now();
+        terminate.cancel();
         gateway.until_draining().await;
-        pending.is_finished()
+
+        assert!(pending.is_finished());
+        assert!(start.elapsed() >= HAND_OVER_MAX);
     });
-    assert!(has_ended.await.unwrap());
-    assert!(os::now() - start >= HAND_OVER_MAX);
+    stop.await.unwrap();
 
     heal();
     process.ended.cancelled().await;
