@@ -56,6 +56,8 @@ impl PartitionLog {
     /// # Errors
     /// Same as [`PartitionLog::sync`].
     pub fn import_producers(&mut self, bytes: &[u8]) -> Result<bool, Error> {
+        // The repair of an unfinished truncation would discard the imported state.
+        self.check_poison()?;
         let Some(leaders) = state_file::decode(bytes, self.config.keys, self.now) else { return Ok(false) };
         if self.producers.adopt(&leaders, self.log_end) {
             self.sync()?;

@@ -139,22 +139,23 @@ impl PartitionLog {
             self.epochs.write(self.disk.io.as_ref(), &self.directory)?;
         }
         if self.must_reload_producers {
-            self.reload_producers(now)?;
+            self.reload_producers(true, now)?;
             self.must_reload_producers = false;
         }
         Ok(())
     }
 
-    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log.
-    pub(super) fn reload_producers(&mut self, now: Moment) -> Result<(), Error> {
+    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log. With
+    /// `keeps_known`, the state in memory also counts for the remaining offsets, because the files may be unreadable,
+    /// or may never have been saved.
+    pub(super) fn reload_producers(&mut self, keeps_known: bool, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
         self.producers.transactions = Arc::clone(&before.transactions);
         let is_set_aside = self.producer_files.is_set_aside;
         self.producer_files = ProducerFiles { is_set_aside, ..ProducerFiles::default() };
 
         let restored = self.restore_producers(self.has_gaps(), now);
-        if is_set_aside {
-            // The file that a truncation has written is needed only after a crash, and may be unreadable.
+        if keeps_known {
             self.producers.adopt(&before, self.log_end);
         }
 

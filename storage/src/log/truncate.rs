@@ -230,7 +230,7 @@ impl PartitionLog {
             }
         }
         // Reload before the roll, which may save the producer state.
-        self.reload_producers(now)?;
+        self.reload_producers(self.producer_files.is_set_aside, now)?;
         if truncation.last.is_some() && is_to_cut {
             self.roll_with_gaps(self.has_gaps())?;
         }

@@ -148,29 +148,40 @@ struct Follower {
     link: Link,
 }
 
+/// What a follower remembers from one attempt to replicate to the next.
+#[derive(Debug)]
+struct Progress {
+    backoff: Duration,
+    /// Whether the follower has had its turn in a throttled reassignment.
+    has_begun: bool,
+    /// Whether the log may have skipped batches since the leader's producer state was last copied.
+    lacks_producers: bool,
+}
+
 impl Follower {
     /// Copies the leader's log until the partition is closed. The caller aborts the task when the leadership changes.
     async fn run(self) {
-        let mut backoff = BACKOFF_MIN;
+        let mut progress = Progress { backoff: BACKOFF_MIN, has_begun: false, lacks_producers: false };
         let mut problem = None;
-        let mut has_begun = false;
         loop {
-            let Err(error) = self.copy(&mut backoff, &mut has_begun, problem).await;
+            let Err(error) = self.copy(&mut progress, problem).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
             problem = self.report(&error);
+            // An attempt to empty the log may have failed halfway, and the automatic repair completes it.
+            progress.lacks_producers |= matches!(error, FollowError::Log(_));
 
             // Do not report a single lost message as an interruption, because the leader can still hand over.
-            if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
+            if progress.backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
                 // The next attempt finds out whether the partition is closed.
                 let _ = self.tell(Message::Interrupted(Some(self.epoch))).await;
             }
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
                 FollowError::Log(_) | FollowError::Diverged { .. } => BACKOFF_MAX,
-                _ => backoff,
+                _ => progress.backoff,
             })
             .await;
-            backoff = BACKOFF_MAX.min(2 * backoff);
+            progress.backoff = BACKOFF_MAX.min(2 * progress.backoff);
         }
     }
 
@@ -201,30 +212,29 @@ impl Follower {
     /// Replicates from the leader until an error occurs.
     async fn copy(
         &self,
-        backoff: &mut Duration,
-        has_begun: &mut bool,
+        progress: &mut Progress,
         mut problem: Option<FollowerProblem>,
     ) -> Result<Infallible, FollowError> {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
-        let mut permit = if *has_begun { None } else { self.acquire_permit().await? };
+        let mut permit = if progress.has_begun { None } else { self.acquire_permit().await? };
 
         let mut known = KnownOffsets::default();
-        let mut lacks_producers = self.partition()?.is_out_of_sync();
+        progress.lacks_producers |= self.partition()?.is_out_of_sync();
         loop {
             // Copy the producer state now, because the next fetch may make this replica join the in-sync replicas.
-            if lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
+            if progress.lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
                 self.copy_producers().await?;
-                lacks_producers = false;
+                progress.lacks_producers = false;
             }
 
             let is_full = self.partition()?.reporter.is_disk_full();
             let reported = if is_full { Some(FollowerProblem::DiskFull) } else { problem.take() };
             let has_skipped = self.fetch(&mut known, reported, &mut permit).await?;
-            lacks_producers |= has_skipped;
-            *has_begun = permit.is_none();
-            *backoff = BACKOFF_MIN;
+            progress.lacks_producers |= has_skipped;
+            progress.has_begun = permit.is_none();
+            progress.backoff = BACKOFF_MIN;
             if is_full {
                 tokio::time::sleep(BACKOFF_MAX).await;
             }

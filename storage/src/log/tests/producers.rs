@@ -172,6 +172,54 @@ fn a_truncation_keeps_the_producers_despite_a_read_error() {
     }
 }
 
+/// The repair of an unfinished truncation discards the producer state, so an import must not succeed before it.
+#[test]
+fn imported_producers_survive_the_repair_of_a_truncation() {
+    let leaders = of_keys(&Faulty::new(), 5).export_producers();
+    for skip in 0..8 {
+        let disk = Faulty::new();
+        let mut log = of_keys(&disk, 1);
+        let failure = Failure { on: Some(Operation::Create), skip, times: 1, kind: std::io::ErrorKind::StorageFull };
+        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+        let _ = log.begin_at(Offset::new(5).unwrap());
+
+        // A follower retries an import that has failed.
+        let is_imported = (0..2).any(|_| log.import_producers(&leaders).is_ok());
+        log.repair(Moment::default()).unwrap();
+        if is_imported && log.log_end().get() == 5 {
+            assert_eq!(log.producers().counts(), (0, 5), "file {skip} was not created");
+        }
+    }
+}
+
+/// After an import on a full disk, the idempotency keys are only in memory.
+#[test]
+fn a_repair_keeps_the_producers_that_were_never_saved() {
+    let leaders = of_keys(&Faulty::new(), 5).export_producers();
+    let failing = |on, seed| {
+        let failure = Failure { on: Some(on), skip: 0, times: 1, kind: std::io::ErrorKind::StorageFull };
+        FaultPlan { seed, failures: vec![failure], ..FaultPlan::default() }
+    };
+
+    let mut ends = std::collections::BTreeSet::new();
+    for seed in 1..50 {
+        let disk = Faulty::new();
+        let mut log = of_keys(&disk, 0);
+        log.begin_at(Offset::new(5).unwrap()).unwrap();
+        disk.set_plan(failing(Operation::Create, seed));
+        log.import_producers(&leaders).unwrap();
+        log.append(&[sent(key(5), 5, "k")]).and_then(|()| log.sync()).unwrap();
+        assert!(kept(&disk).is_empty());
+
+        disk.set_plan(failing(Operation::Sync, seed));
+        assert!(log.append(&[sent(key(6), 6, "k")]).and_then(|()| log.sync()).is_err());
+        log.repair(Moment::default()).unwrap();
+        assert_eq!(log.producers().counts().1 as u64, log.log_end().get(), "seed {seed}");
+        ends.insert(log.log_end().get());
+    }
+    assert!(ends.contains(&6), "some repair removes the record");
+}
+
 /// An offline repair can shorten a log that still has the file of a truncation. The keys of the removed records must
 /// not return when other records get their offsets, even if the startup could not save the producer state.
 #[test]

@@ -17,6 +17,7 @@ pub const ALL: &[Workload] = scenarios![
     files_that_are_being_sent_get_no_other_records,
     compacted_and_trimmed_logs_are_copied,
     a_trim_waits_for_the_followers,
+    an_interrupted_follower_still_copies_the_producers,
     a_follower_copies_the_records_that_its_repair_has_removed,
     a_follower_drops_the_batches_that_arrive_during_its_repair,
     a_reader_skips_no_record_during_the_repair_of_a_follower,
@@ -141,6 +142,34 @@ async fn a_trim_waits_for_the_followers() {
     assert_eq!(pending.await.unwrap(), 2);
     assert!(starts_at(C, 2));
     heal();
+}
+
+/// C loses its connection after it has skipped the deleted record. Its old metadata says that it is still in sync.
+async fn an_interrupted_follower_still_copies_the_producers() {
+    start(&[B, C, D], &[]).await;
+    lengthen_sessions().await;
+    configure("replica.lag.time.max.ms", 1_000).await;
+    hold_metadata(C);
+    hold_replication(C, B);
+    let keyed = || ProduceOptions { identity: RequestIdentity::Key("key".to_owned()), ..options() };
+    assert_eq!(write(B, "m1").await, Ok(0));
+    assert_eq!(offset_of(submit_to(B, TOPIC, "m2", keyed())).await, Ok(1));
+    assert_eq!(trim(2).await.unwrap(), 2);
+
+    let disk = world().machine(C).disk();
+    disk.behaviour.lock().restructure = Duration::from_millis(200);
+    restore(C, B);
+    let is_truncating = || disk.paths(&format!("{TOPIC}-0")).iter().any(|path| path.ends_with("truncation-checkpoint"));
+    until("C empties its log", is_truncating).await;
+    cut(C, B);
+    disk.speed_up();
+    sleep(Duration::from_secs(1)).await;
+
+    restore(C, B);
+    until("C is in sync", || state().in_sync.contains(&C)).await;
+    heal();
+    elect(C).await;
+    assert_eq!(offset_of(submit_to(C, TOPIC, "m2", keyed())).await, Ok(1));
 }
 
 /// Starts a trim on B, which returns the new log start offset.
