@@ -159,6 +159,8 @@ impl JournalUse {
 struct ProducerFiles {
     /// The offset of the latest producer state file (`.idempotency`), which covers all batches below that offset.
     saved: Option<Offset>,
+    /// Whether the producer state has changed without an append, so that recovery could not rebuild all of it.
+    is_outdated: bool,
     /// The bytes appended to the log since the producer state file (`.idempotency`) was written.
     bytes_since_saved: u64,
     snapshot: Option<Offset>,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tidegate_types::{BatchHeader, Moment, Offset, SequencedBatch, limits};
 
 use super::transactions::Replay;
-use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
+use super::{MANIFEST_INTERVAL_BYTES, PartitionLog, ProducerFiles};
 use crate::Error;
 use crate::error::is_unreadable;
 use crate::files::segment_files::{file_name, parse_file_name_of, remove_if_there};
@@ -27,6 +27,13 @@ use crate::transactions::INDEX_SUFFIX;
 /// Holds the producer state of the records that a truncation keeps, in the `.idempotency` format, until that state is
 /// saved again.
 const SET_ASIDE_FILE: &str = "truncation-producers";
+
+impl ProducerFiles {
+    /// Whether the saved producer state includes all batches below `end`.
+    fn covers(&self, end: Offset) -> bool {
+        !self.is_outdated && self.saved.is_some_and(|saved| saved >= end)
+    }
+}
 
 impl PartitionLog {
     pub fn producers(&self) -> &ProducerState {
@@ -59,9 +66,10 @@ impl PartitionLog {
         // The repair of an unfinished truncation would discard the imported state.
         self.check_poison()?;
         let Some(leaders) = state_file::decode(bytes, self.config.keys, self.now) else { return Ok(false) };
-        if self.producers.adopt(&leaders, self.log_end) {
+        self.producer_files.is_outdated |= self.producers.adopt(&leaders, self.log_end);
+        if self.producer_files.is_outdated {
             self.sync()?;
-            self.save_producers_again();
+            self.save_producers();
         }
         Ok(true)
     }
@@ -130,7 +138,8 @@ impl PartitionLog {
     /// writes more than the appends do, however small the segments are. The log must be synced.
     pub(super) fn save_grown_producers(&mut self) {
         let _ = self.write_abort_indexes();
-        if self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64 {
+        let has_grown = self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64;
+        if has_grown || self.producer_files.is_outdated {
             self.save_producers();
         }
     }
@@ -138,7 +147,7 @@ impl PartitionLog {
     /// Saves the producer state after it has changed without an append. Returns whether it is on disk. The log must be
     /// synced.
     pub(super) fn save_producers_again(&mut self) -> bool {
-        self.producer_files.saved.take_if(|saved| *saved == self.log_end);
+        self.producer_files.is_outdated = true;
         self.save_producers()
     }
 
@@ -150,14 +159,15 @@ impl PartitionLog {
     fn try_save_producers(&mut self) -> Result<(), Error> {
         let end = self.log_end;
         assert!(self.synced_end == end, "the saved state is never ahead of the log");
-        if self.producer_files.saved == Some(end) || end == Offset::ZERO {
+        if self.producer_files.covers(end) || end == Offset::ZERO {
             return Ok(());
         }
 
         self.write_abort_indexes()?;
         self.write_producer_file(state_file::SUFFIX, &state_file::encode(&self.producers))?;
         self.producer_files.bytes_since_saved = 0;
-        if let Some(older) = self.producer_files.saved.replace(end) {
+        self.producer_files.is_outdated = false;
+        if let Some(older) = self.producer_files.saved.replace(end).filter(|older| *older != end) {
             self.remove_producer_file(older, state_file::SUFFIX);
         }
         Ok(())
@@ -168,7 +178,7 @@ impl PartitionLog {
     /// # Errors
     /// [`Error::Io`] if the state could not be written, and the errors of [`PartitionLog::sync`].
     pub(super) fn save_producers_below(&mut self, end: Offset) -> Result<(), Error> {
-        if self.producer_files.saved.is_some_and(|kept| kept >= end) {
+        if self.producer_files.covers(end) {
             return Ok(());
         }
         // Sync first, because after a power cut a state file beyond the log end offset would be ignored.

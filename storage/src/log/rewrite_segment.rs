@@ -45,6 +45,9 @@ impl PartitionLog {
         }
         finished?;
         self.save_first_records();
+        if self.producer_files.is_outdated {
+            self.save_producers();
+        }
         tracing::info!(directory = %self.directory.display(), log_end = %self.log_end, "the log accepts writes again");
         Ok(())
     }
@@ -145,9 +148,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log. With
-    /// `keeps_known`, the state in memory also counts for the remaining offsets, because the files may be unreadable,
-    /// or may never have been saved.
+    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log.
+    /// With `keeps_known`, the state in memory also counts for the remaining offsets, because the files may be
+    /// unreadable, or may never have been saved.
     pub(super) fn reload_producers(&mut self, keeps_known: bool, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
         self.producers.transactions = Arc::clone(&before.transactions);
@@ -156,7 +159,7 @@ impl PartitionLog {
 
         let restored = self.restore_producers(self.has_gaps(), now);
         if keeps_known {
-            self.producers.adopt(&before, self.log_end);
+            self.producer_files.is_outdated |= self.producers.adopt(&before, self.log_end);
         }
 
         let found = std::mem::replace(&mut self.producers, before);

@@ -13,6 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -114,7 +115,8 @@ impl Partition {
             RoleChange::Following { leader: Some(leader), epoch } => {
                 let partition = Arc::downgrade(self);
                 let link = self.context.links.to(leader);
-                Some(Follower { partition, topic: assignment.topic, leader, epoch, added_by, link })
+                let lacks_producers = AtomicBool::new(false);
+                Some(Follower { partition, topic: assignment.topic, leader, epoch, added_by, link, lacks_producers })
             }
             _ => None,
         };
@@ -146,42 +148,34 @@ struct Follower {
     epoch: LeaderEpoch,
     added_by: Option<u64>,
     link: Link,
-}
-
-/// What a follower remembers from one attempt to replicate to the next.
-#[derive(Debug)]
-struct Progress {
-    backoff: Duration,
-    /// Whether the follower has had its turn in a throttled reassignment.
-    has_begun: bool,
-    /// Whether the log may have skipped batches since the leader's producer state was last copied.
-    lacks_producers: bool,
+    /// Whether the log may have skipped batches since the leader's producer state was last copied. It is set before the
+    /// log changes, so that it also survives an error.
+    lacks_producers: AtomicBool,
 }
 
 impl Follower {
     /// Copies the leader's log until the partition is closed. The caller aborts the task when the leadership changes.
     async fn run(self) {
-        let mut progress = Progress { backoff: BACKOFF_MIN, has_begun: false, lacks_producers: false };
+        let mut backoff = BACKOFF_MIN;
         let mut problem = None;
+        let mut has_begun = false;
         loop {
-            let Err(error) = self.copy(&mut progress, problem).await;
+            let Err(error) = self.copy(&mut backoff, &mut has_begun, problem).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
             problem = self.report(&error);
-            // An attempt to empty the log may have failed halfway, and the automatic repair completes it.
-            progress.lacks_producers |= matches!(error, FollowError::Log(_));
 
             // Do not report a single lost message as an interruption, because the leader can still hand over.
-            if progress.backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
+            if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
                 // The next attempt finds out whether the partition is closed.
                 let _ = self.tell(Message::Interrupted(Some(self.epoch))).await;
             }
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
                 FollowError::Log(_) | FollowError::Diverged { .. } => BACKOFF_MAX,
-                _ => progress.backoff,
+                _ => backoff,
             })
             .await;
-            progress.backoff = BACKOFF_MAX.min(2 * progress.backoff);
+            backoff = BACKOFF_MAX.min(2 * backoff);
         }
     }
 
@@ -212,29 +206,30 @@ impl Follower {
     /// Replicates from the leader until an error occurs.
     async fn copy(
         &self,
-        progress: &mut Progress,
+        backoff: &mut Duration,
+        has_begun: &mut bool,
         mut problem: Option<FollowerProblem>,
     ) -> Result<Infallible, FollowError> {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
-        let mut permit = if progress.has_begun { None } else { self.acquire_permit().await? };
+        let mut permit = if *has_begun { None } else { self.acquire_permit().await? };
 
         let mut known = KnownOffsets::default();
-        progress.lacks_producers |= self.partition()?.is_out_of_sync();
+        self.lacks_producers.fetch_or(self.partition()?.is_out_of_sync(), Ordering::Relaxed);
         loop {
             // Copy the producer state now, because the next fetch may make this replica join the in-sync replicas.
-            if progress.lacks_producers && self.partition()?.offsets().log_end.get() >= known.high_watermark {
+            let has_caught_up = self.partition()?.offsets().log_end.get() >= known.high_watermark;
+            if has_caught_up && self.lacks_producers.load(Ordering::Relaxed) {
                 self.copy_producers().await?;
-                progress.lacks_producers = false;
+                self.lacks_producers.store(false, Ordering::Relaxed);
             }
 
             let is_full = self.partition()?.reporter.is_disk_full();
             let reported = if is_full { Some(FollowerProblem::DiskFull) } else { problem.take() };
-            let has_skipped = self.fetch(&mut known, reported, &mut permit).await?;
-            progress.lacks_producers |= has_skipped;
-            progress.has_begun = permit.is_none();
-            progress.backoff = BACKOFF_MIN;
+            self.fetch(&mut known, reported, &mut permit).await?;
+            *has_begun = permit.is_none();
+            *backoff = BACKOFF_MIN;
             if is_full {
                 tokio::time::sleep(BACKOFF_MAX).await;
             }
@@ -286,7 +281,7 @@ impl Follower {
             match self.with_log(None, truncate).await?? {
                 Some(earlier) => epoch = earlier,
                 None if self.partition()?.has_unverifiable_records(log_start) => {
-                    return self.with_log(None, move |log| log.begin_at(log_start)).await;
+                    return self.begin_at(log_start).await;
                 }
                 None => return Ok(()),
             }
@@ -305,14 +300,13 @@ impl Follower {
         if is_taken { Ok(()) } else { Err(FollowError::NotLeading) }
     }
 
-    /// Copies the next batches, and returns whether they skipped any offsets. The throttle permit is released once the
-    /// batches are counted against the throttle.
+    /// Copies the next batches. The throttle permit is released once the batches are counted against the throttle.
     async fn fetch(
         &self,
         known: &mut KnownOffsets,
         problem: Option<FollowerProblem>,
         permit: &mut Option<ThrottlePermit>,
-    ) -> Result<bool, FollowError> {
+    ) -> Result<(), FollowError> {
         let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.offsets();
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
@@ -321,7 +315,7 @@ impl Follower {
 
         if self.partition()?.may_have_deleted_values() {
             let log_start = self.partition()?.reader.log_start();
-            return self.begin_again(log_start).await.map(|()| true);
+            return self.begin_again(log_start).await;
         }
 
         let ends = LogEnds { log_end, synced_end };
@@ -337,7 +331,7 @@ impl Follower {
         let (log_start, high_watermark, age_ms) = match received.response {
             ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
             ReplicaResponse::Trimmed { log_start } => {
-                return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+                return self.begin_at(log_start).await;
             }
             ReplicaResponse::EpochEnd { .. }
             | ReplicaResponse::Producers
@@ -349,12 +343,13 @@ impl Follower {
         let bytes = received.batches.len();
         let batches = self.parse(received.batches)?;
         let has_gaps = lacks_records(batches.iter().map(|batch| &batch.header), log_end, high_watermark);
+        self.lacks_producers.fetch_or(has_gaps, Ordering::Relaxed);
         if !self.partition()?.note_fetch(self.epoch, high_watermark) && has_gaps {
-            return self.begin_again(log_start).await.map(|()| true);
+            return self.begin_again(log_start).await;
         }
 
         if has_gaps && self.go_back_for_gap(batches.clone()).await? {
-            return Ok(true);
+            return Ok(());
         }
 
         if bytes > 0 {
@@ -372,7 +367,7 @@ impl Follower {
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), old_bytes))?;
         *permit = None;
         pause.await;
-        Ok(has_gaps)
+        Ok(())
     }
 
     /// Guards against missing a transaction marker that the leader has compacted away. If the fetched `batches` skip
@@ -386,6 +381,12 @@ impl Follower {
     async fn begin_again(&self, log_start: Offset) -> Result<(), FollowError> {
         tracing::warn!(partition = %self.partition()?.id(), "the replica may lack tombstones; re-replicating it");
         metrics::counter!("tidegate_replicas_discarded_total").increment(1);
+        self.begin_at(log_start).await
+    }
+
+    /// Removes all records and the producer state, and continues at the leader's log start offset.
+    async fn begin_at(&self, log_start: Offset) -> Result<(), FollowError> {
+        self.lacks_producers.store(true, Ordering::Relaxed);
         self.with_log(None, move |log| log.begin_at(log_start)).await
     }
 

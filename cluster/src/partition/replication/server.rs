@@ -151,8 +151,7 @@ impl Partition {
         &self,
         epoch: LeaderEpoch,
     ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
-        let has_all_batches = self.reader.log_start() == Offset::ZERO && !self.config.borrow().cleanup_policy.compact;
-        let state = if has_all_batches { Vec::new() } else { self.with_log(|log| log.export_producers()).await? };
+        let state = self.with_log(|log| log.export_producers()).await?;
         if !self.offsets().is_source(epoch) {
             return Ok((ReplicaResponse::NotLeading, None));
         }

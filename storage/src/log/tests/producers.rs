@@ -192,6 +192,24 @@ fn imported_producers_survive_the_repair_of_a_truncation() {
     }
 }
 
+/// A retried import adds nothing to the state in memory, but must still save it.
+#[test]
+fn a_retried_import_saves_the_producers() {
+    let leaders = of_keys(&Faulty::new(), 5).export_producers();
+    let disk = Faulty::new();
+    let mut log = of_keys(&disk, 0);
+    log.begin_at(Offset::new(5).unwrap()).unwrap();
+    log.append(&[sent(key(5), 5, "k")]).unwrap();
+
+    let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+    disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+    log.import_producers(&leaders).unwrap_err();
+    log.repair(Moment::default()).unwrap();
+    log.import_producers(&leaders).unwrap();
+
+    assert_all_known(&disk.after_crash(Crash::LoseAll), 5, "after a power cut");
+}
+
 /// After an import on a full disk, the idempotency keys are only in memory.
 #[test]
 fn a_repair_keeps_the_producers_that_were_never_saved() {
@@ -215,6 +233,7 @@ fn a_repair_keeps_the_producers_that_were_never_saved() {
         assert!(log.append(&[sent(key(6), 6, "k")]).and_then(|()| log.sync()).is_err());
         log.repair(Moment::default()).unwrap();
         assert_eq!(log.producers().counts().1 as u64, log.log_end().get(), "seed {seed}");
+        assert_all_known(&disk.after_crash(Crash::LoseAll), 6, &format!("seed {seed}"));
         ends.insert(log.log_end().get());
     }
     assert!(ends.contains(&6), "some repair removes the record");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidegate_cluster::{
     Acks, BrokerConfig, ElectionOutcome, FaultKind, FetchRequest, Gateway, Isolation, NewMove, NewTopic, OffsetReset,
-    PartitionState, ProduceOptions, RequestIdentity, StartPosition,
+    PartitionState, ProduceOptions, RequestIdentity, StartPosition, TopicChange,
 };
 use tidegate_model::metadata::command::RequestedElection;
 use tidegate_storage::io::{Crash, Io as _};
@@ -28,6 +28,7 @@ pub const ALL: &[Workload] = scenarios![
     one_restarted_replica_waits_for_a_second_replica,
     a_replica_that_has_missed_a_tombstone_forgets_the_key,
     a_new_replica_knows_the_idempotency_keys_of_its_leader,
+    a_new_replica_knows_the_idempotency_keys_of_a_formerly_compacted_log,
     a_killed_follower_copies_its_lost_directories,
     a_lost_only_replica_does_not_begin_again,
     wrong_bytes_are_repaired,
@@ -134,6 +135,28 @@ async fn a_new_replica_knows_the_idempotency_keys_of_its_leader() {
     move_to(TOPIC, &[B]).await;
     assert_eq!(retry("produce", produce).await.unwrap(), 0, "a retry was written again");
     assert_eq!(read_on_leader(TOPIC).await, []);
+}
+
+/// The log starts at offset 0 and is no longer compacted, but still lacks the batch of the first request.
+async fn a_new_replica_knows_the_idempotency_keys_of_a_formerly_compacted_log() {
+    let produce = async |gateway: &'static Gateway| {
+        let options = ProduceOptions { identity: RequestIdentity::Key("key".to_owned()), ..ProduceOptions::default() };
+        let mut produce = gateway.produce(&*gateway.topic(TOPIC)?, options)?;
+        produce.push(&new_record(Some(b"anna"), Some(&0_u64.to_be_bytes())))?;
+        let response = produce.submit()?.wait(Duration::from_secs(4)).await?;
+        Ok::<_, Failure>(response.partitions[0].receipt.as_ref().unwrap().base_offset.get())
+    };
+    place(TOPIC, &[A], COMPACTED).await;
+    retry("produce", produce).await.unwrap();
+    delete_and_compact("anna").await;
+
+    let alter = async |gateway: &'static Gateway| {
+        let config = BTreeMap::from([("cleanup.policy".to_owned(), Some("delete".to_owned()))]);
+        Ok(gateway.alter_topic(TOPIC, TopicChange { partitions: None, config }).await?)
+    };
+    retry("alter", alter).await.unwrap();
+    move_to(TOPIC, &[B]).await;
+    assert_eq!(retry("produce", produce).await.unwrap(), 0, "a retry was written again");
 }
 
 /// If the node has a journal, it contains records of both partitions.
