@@ -238,6 +238,10 @@ async fn follow_advice(fault: tidegate_cluster::Fault) -> Option<()> {
             info!("operator: restarting node {} because its compaction has failed", fault.node?);
             world().machine(fault.node?).process()?.terminate.cancel();
         }
+        FaultKind::PartitionOffline if may_lose && fault.detail.contains("restart the node") => {
+            info!("operator: restarting node {} so that it reports the lost records of {partition}", fault.node?);
+            world().machine(fault.node?).process()?.terminate.cancel();
+        }
         FaultKind::NoLeader if may_lose => {
             info!("operator: unclean election for {partition}");
             let elect = |gateway: &'static Gateway| {
