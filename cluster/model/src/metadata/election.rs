@@ -14,7 +14,7 @@ use tidegate_types::{LeaderEpoch, NodeId, Offset};
 /// restarts. Only eligible leader replicas (KIP-966) with no known data loss count.
 ///
 /// One is enough if no other replica is eligible, or if every replica has reported its log end.
-const INTACT_REPLICAS_MIN: usize = 2;
+pub const INTACT_REPLICAS_MIN: usize = 2;
 
 /// What the controller knows about the logs of a partition's replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidegate_model::metadata::command::{CommandRejection, InSyncChange, LogReport, PartitionId, RequestedElection};
-use tidegate_model::metadata::election::LossRisk;
+use tidegate_model::metadata::election::{INTACT_REPLICAS_MIN, LossRisk};
 use tidegate_model::metadata::image::{PartitionMove, PartitionState, Reassignment, Topic};
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, TopicPartition};
@@ -205,12 +205,7 @@ impl MetadataState {
             let Some(moving) = partition.moving.as_deref().filter(|it| is_meant((topic.id, index), it)) else {
                 continue;
             };
-            // An eligible replica may have lost data, so a new replica is dropped only if an intact one is kept.
-            let is_intact =
-                |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);
-            let complete = || partition.in_sync.iter().chain(&partition.eligible);
-            let drops_one = complete().any(|node| !moving.origin.contains(node));
-            if drops_one && !complete().any(|node| moving.origin.contains(node) && is_intact(node)) {
+            if !is_safe_to_cancel(partition, &moving.origin, &topic.config) {
                 return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
             }
             cancelled.insert(moving.reassignment);
@@ -294,6 +289,21 @@ impl MetadataState {
     fn topic_ids(&self) -> Vec<TopicId> {
         self.names.keys().copied().collect()
     }
+}
+
+/// Whether a partition can return to its `origin` replicas without endangering acknowledged records. A new replica that
+/// has all records is dropped only if a second former replica has them too, because one alone could return from an
+/// older copy of its disk. A single in-sync replica is enough if it would also be enough for an acknowledgement.
+fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId], config: &TopicConfig) -> bool {
+    let complete = || partition.in_sync.iter().chain(&partition.eligible);
+    if complete().all(|node| origin.contains(node)) {
+        return true;
+    }
+
+    let is_intact = |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);
+    let kept = complete().filter(|node| origin.contains(node) && is_intact(node)).count();
+    let needs_only_one = partition.in_sync_min(config).min(origin.len()) == 1;
+    kept >= INTACT_REPLICAS_MIN || (needs_only_one && partition.in_sync.iter().any(|node| origin.contains(node)))
 }
 
 fn in_sync_effects(before: &[NodeId], after: &[NodeId]) -> impl Iterator<Item = Effect> {

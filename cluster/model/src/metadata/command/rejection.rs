@@ -80,10 +80,10 @@ pub enum CommandRejection {
     },
     #[error("there is no such reassignment")]
     ReassignmentNotFound,
-    /// A move cannot be cancelled, because only the partition's new replicas have all its records.
+    /// A move cannot be cancelled, because too few of the partition's former replicas have all its records.
     #[error(
-        "cannot cancel the move: only the new replicas of {topic}-{partition} have all its records; \
-         start one of its former replicas first"
+        "cannot cancel the move: too few of the former replicas of {topic}-{partition} have all its records; \
+         start them, and wait until they are in sync"
     )]
     CancelLosesRecords { topic: TopicName, partition: PartitionIndex },
     /// The limit on groups with their own configs has been reached.

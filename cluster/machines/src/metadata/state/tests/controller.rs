@@ -309,13 +309,32 @@ fn reassignment_elections() {
     );
 }
 
+/// A single former replica could return from an older copy of its disk.
+#[test]
+fn a_cancellation_keeps_enough_replicas_with_all_records() {
+    let cases: [(&[u64], Step, bool); 6] = [
+        (&[1, 2], |c| c, true),
+        (&[1, 2], |c| c.lag(2), false),
+        (&[1, 2], |c| c.set("min.insync.replicas", "1").lag(2), true),
+        (&[1, 2], |c| c.lag(2).fence(1).fence(3), false),
+        (&[1, 2], |c| c.lag(2).fence(1).fence(3).restart(1, Start::AfterKill), false),
+        (&[1], |c| c, true),
+    ];
+    for (index, (origin, step, is_accepted)) in cases.into_iter().enumerate() {
+        let mut cluster = Cluster::with(origin);
+        step(cluster.reassign(&[3, 4]).catch_up(3));
+
+        let id = cluster.partition().moving.as_ref().unwrap().reassignment;
+        assert_eq!(cluster.apply(&Command::CancelReassignment { id }).is_ok(), is_accepted, "case {index}");
+    }
+}
+
 /// Only the new replica has the records, although the former one is still eligible.
 #[test]
 fn a_cancellation_does_not_rely_on_an_emptied_replica() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.reassign(&[3, 4]).catch_up(3).lag(2).fence(1).fence(3);
     let id = cluster.partition().moving.as_ref().unwrap().reassignment;
-    assert_eq!(cluster.clone().apply(&Command::CancelReassignment { id }), Ok(()));
 
     assert_eq!(cluster.restart(1, Start::Emptied).shows(), "- [] [13]");
     let cancelled = cluster.apply(&Command::CancelReassignment { id });
