@@ -205,7 +205,7 @@ impl MetadataState {
             let Some(moving) = partition.moving.as_deref().filter(|it| is_meant((topic.id, index), it)) else {
                 continue;
             };
-            if !is_safe_to_cancel(partition, &moving.origin, &topic.config) {
+            if !is_safe_to_cancel(partition, &moving.origin) {
                 return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
             }
             cancelled.insert(moving.reassignment);
@@ -291,19 +291,17 @@ impl MetadataState {
     }
 }
 
-/// Whether a partition can return to its `origin` replicas without endangering acknowledged records. A new replica that
-/// has all records is dropped only if a second former replica has them too, because one alone could return from an
-/// older copy of its disk. A single in-sync replica is enough if it would also be enough for an acknowledgement.
-fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId], config: &TopicConfig) -> bool {
-    let complete = || partition.in_sync.iter().chain(&partition.eligible);
-    if complete().all(|node| origin.contains(node)) {
-        return true;
-    }
-
+/// Whether a partition can return to its `origin` replicas without losing acknowledged records. A new replica that has
+/// all records is dropped only if a former replica is in sync, or if two are eligible, because a single eligible
+/// replica may return from an older copy of its disk.
+fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId]) -> bool {
+    let is_kept = |node: &NodeId| origin.contains(node);
     let is_intact = |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);
-    let kept = complete().filter(|node| origin.contains(node) && is_intact(node)).count();
-    let needs_only_one = partition.in_sync_min(config).min(origin.len()) == 1;
-    kept >= INTACT_REPLICAS_MIN || (needs_only_one && partition.in_sync.iter().any(|node| origin.contains(node)))
+    let kept_eligible = partition.eligible.iter().filter(|node| is_kept(node) && is_intact(node)).count();
+
+    partition.in_sync.iter().any(is_kept)
+        || kept_eligible >= INTACT_REPLICAS_MIN
+        || partition.in_sync.iter().chain(&partition.eligible).all(is_kept)
 }
 
 fn in_sync_effects(before: &[NodeId], after: &[NodeId]) -> impl Iterator<Item = Effect> {

@@ -309,19 +309,18 @@ fn reassignment_elections() {
     );
 }
 
-/// A single former replica could return from an older copy of its disk.
+/// A former replica that is not in sync could return from an older copy of its disk.
 #[test]
 fn a_cancellation_keeps_enough_replicas_with_all_records() {
-    let cases: [(&[u64], Step, bool); 6] = [
-        (&[1, 2], |c| c, true),
-        (&[1, 2], |c| c.lag(2), false),
-        (&[1, 2], |c| c.set("min.insync.replicas", "1").lag(2), true),
-        (&[1, 2], |c| c.lag(2).fence(1).fence(3), false),
-        (&[1, 2], |c| c.lag(2).fence(1).fence(3).restart(1, Start::AfterKill), false),
-        (&[1], |c| c, true),
+    let cases: [(Step, bool); 5] = [
+        (|c| c, true),
+        (|c| c.lag(2), true),
+        (|c| c.fence(3).lag(2).fence(1), true),
+        (|c| c.lag(2).fence(1).fence(3), false),
+        (|c| c.lag(2).fence(1).fence(3).restart(1, Start::AfterKill), false),
     ];
-    for (index, (origin, step, is_accepted)) in cases.into_iter().enumerate() {
-        let mut cluster = Cluster::with(origin);
+    for (index, (step, is_accepted)) in cases.into_iter().enumerate() {
+        let mut cluster = Cluster::with(&[1, 2]);
         step(cluster.reassign(&[3, 4]).catch_up(3));
 
         let id = cluster.partition().moving.as_ref().unwrap().reassignment;
