@@ -1,5 +1,5 @@
-//! Maps gateway errors to Kafka error codes. Each transient error maps to a code that clients retry. If a request has a
-//! special code for an error, its handler does that mapping.
+//! Maps gateway errors to Kafka error codes. Each transient error maps to a code that clients retry. If a request type
+//! needs a special code for an error, the handler of that request does the mapping.
 
 use std::fmt::Display;
 
@@ -121,8 +121,8 @@ mod tests {
 
     use super::*;
 
-    /// A token can expire while its produce waits. A cluster authorization error would be fatal to an idempotent
-    /// producer.
+    /// A token can expire while a `Produce` request is waiting. A cluster authorization error would be fatal to an
+    /// idempotent producer.
     #[test]
     fn an_ended_credential_is_no_final_error() {
         let expired = Error::Access(CredentialFault::Expired.into());

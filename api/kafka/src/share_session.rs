@@ -56,7 +56,8 @@ impl ShareSession {
         Self { queue, member, epoch: 0, partitions: BTreeSet::new(), held: BTreeMap::new(), memory: None }
     }
 
-    /// Records that the share consumer has acquired the record at `offset`, and when its acquisition lock expires.
+    /// Marks the record at `offset` as acquired by the share consumer, and stores the expiry time of the acquisition
+    /// lock.
     pub fn hold(&mut self, at: PartitionKey, offset: i64, Receipt { address, lease }: Receipt, until: Instant) {
         let hold = AcquiredRange { source: address.source, shift: address.offset.to_i64() - offset, lease, until };
         self.held.entry(at).or_default().insert(offset..offset + 1, hold);

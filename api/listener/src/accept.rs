@@ -33,8 +33,8 @@ const KEEPALIVE_PROBES: u32 = 4;
 /// How long to pause accepting connections when the process runs out of file handles. The pause ends early if a
 /// connection closes.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
-/// The maximum number of connections over the connection limit that are kept open to receive an error response. Further
-/// connections are closed immediately.
+/// Once the connection limit is reached, up to this many extra connections are kept open so that they can be sent an
+/// error response. Further connections are closed immediately.
 const REFUSING_MAX: usize = 32;
 const REFUSAL_WAIT: Duration = Duration::from_secs(1);
 const REFUSAL_READ_BYTES: usize = 16 << 10;

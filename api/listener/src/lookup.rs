@@ -1,7 +1,8 @@
 //! Resolves host names, with a limit on concurrent lookups.
 //!
 //! The system's resolver blocks a thread, and cannot be cancelled. If a name server does not answer, a timeout around
-//! the call leaves that thread behind. So a lookup keeps its permit until the resolver returns.
+//! the call does not free that thread. A lookup therefore counts against the limit until the resolver returns, even
+//! after a timeout.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};

@@ -1,8 +1,8 @@
 //! Sends parts of files through a socket without copying them, and without blocking a runtime thread on the disk.
 //!
-//! The system's `sendfile` takes pages from the page cache. If a page is missing, it reads the disk and blocks the
-//! thread. So a part is first checked for pages that are not cached, and if there are any, a thread that may block
-//! reads them. Pages can be evicted again before a very slow client takes them; then `sendfile` does block.
+//! The system's `sendfile` takes pages from the page cache. If a page is missing, `sendfile` reads the disk and blocks
+//! the thread. Each part of a file is therefore checked first, and any missing pages are read on a separate thread that
+//! is allowed to block. Pages can be evicted again before a very slow client takes them; then `sendfile` does block.
 
 use std::io;
 use std::pin::Pin;

@@ -24,7 +24,8 @@ impl Stream {
     /// handshake, as health checks do. The caller limits the time.
     ///
     /// # Errors
-    /// The handshake fails, or the other side does not speak TLS. In the second case it is sent what `refusal` returns.
+    /// The handshake fails, or the other side does not speak TLS. In the second case the other side is sent the bytes
+    /// that `refusal` returns.
     pub async fn accept(stream: TcpStream, tls: Option<&Tls>, refusal: fn() -> String) -> io::Result<Option<Self>> {
         let Some(tls) = tls else { return Ok(Some(Self::Plain(stream))) };
         Box::pin(async { Ok(tls.accept(stream, refusal).await?.map(|stream| Self::Tls(Box::new(stream)))) }).await

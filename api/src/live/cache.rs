@@ -48,7 +48,8 @@ struct SlotUsage {
     bytes: usize,
 }
 
-/// One partition's cached ranges of encoded records, for one format and filter. They are freed with the last reader.
+/// One partition's cached ranges of encoded records, for one format and filter. They are freed when their last reader
+/// is dropped.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) log: LogHandle,

@@ -12,7 +12,7 @@ pub(super) struct PartitionReader {
     pub(super) source: Arc<Source>,
     pub(super) next: Offset,
     /// The offset below which this reader needs no tombstones. If compaction removes an unread tombstone at or above
-    /// it, the reader has missed a deletion.
+    /// this offset, the reader has missed a deletion.
     pub(super) tombstone_horizon: Offset,
     /// The last stable offset when the reader started. The reader has caught up when it reaches this offset.
     pub(super) target: Offset,

@@ -20,7 +20,8 @@ use super::start::LogStart;
 use crate::error::ApiError;
 use crate::filter::{Filter, FilterCounts};
 
-/// The minimum interval between the empty frames that advance a subscriber's position while its filter matches nothing.
+/// The minimum interval between frames without records. Such frames advance a subscriber's position while its filter
+/// matches nothing.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum bytes of records in a frame, unless a single record is larger.
 const FRAME_BYTES: u64 = 256 << 10;
@@ -32,7 +33,7 @@ pub(crate) struct ReadOptions {
     pub(crate) cache: Arc<LiveCache>,
     pub(crate) format: Format,
     pub(crate) filter: Option<Arc<Filter>>,
-    /// The compression codecs that the client accepts. Batches that use them can be sent as stored.
+    /// The compression codecs that the client accepts. Batches that use these codecs can be sent as stored.
     pub(crate) accepted: Vec<Codec>,
 }
 
@@ -88,8 +89,8 @@ pub(super) struct Omitted {
 /// A partition in which the filter has skipped records, and whose new position the client has not been sent yet.
 struct PendingProgress {
     part: usize,
-    /// Fires when the next empty frame with the client's new position is due, [`PROGRESS_INTERVAL`] after the previous
-    /// frame.
+    /// Fires [`PROGRESS_INTERVAL`] after the previous frame. The client is then sent its new position, in a frame
+    /// without records.
     timer: Pin<Box<Sleep>>,
 }
 
@@ -272,7 +273,8 @@ impl Reader {
         }
     }
 
-    /// When no more records arrive, emits an empty frame that advances the client past records that the filter skipped.
+    /// When no more records arrive, emits a frame without records to advance the client past the records that the
+    /// filter skipped.
     fn poll_progress(&mut self, context: &mut Context<'_>, credit: Credit) -> Poll<Result<Event, ApiError>> {
         let Some(PendingProgress { part, timer }) = self.unreported.as_mut().filter(|_| credit.records > 0) else {
             return Poll::Pending;

@@ -64,7 +64,7 @@ pub(super) struct LogStart {
     pub(super) log: LogHandle,
     pub(super) next: Offset,
     /// The offset below which this reader needs no tombstones. If compaction removes an unread tombstone at or above
-    /// it, the reader has missed a deletion.
+    /// this offset, the reader has missed a deletion.
     pub(super) tombstone_horizon: Offset,
     /// The reader's previous position, if the log has since been truncated below it.
     pub(super) rewound_from: Option<LogPosition>,
@@ -139,8 +139,8 @@ pub(super) struct TopicStart {
     pub(super) restore_gaps: RestoreGaps,
 }
 
-/// The missing offset ranges to report to a client whose position predates the topic's restore from a backup. They are
-/// sent before any records.
+/// The offset ranges that are missing because the topic was restored from a backup. If the client's position predates
+/// the restore, they are reported before any records are sent.
 #[derive(Default)]
 pub(super) struct RestoreGaps {
     pub(super) unsent: VecDeque<Gap>,

@@ -25,15 +25,15 @@ pub(crate) struct Uncommitted {
 
 impl Uncommitted {
     /// Whether a transaction that starts consuming at `from` would skip records that an earlier, uncommitted
-    /// transaction consumed. Always false if `step_of` is that earlier transaction, because the request then continues
-    /// it.
+    /// transaction consumed. Always false if `step_of` is that earlier transaction, because the request is then part of
+    /// the same transaction.
     pub(crate) fn is_skipped(&self, from: &GroupCursor, step_of: Option<TransactionId>) -> bool {
         let continues = step_of.is_some() && step_of == self.transaction;
         !continues && self.span.as_ref().is_some_and(|span| !span.from.covers(from))
     }
 
     /// Whether an `ack` would commit offsets beyond the records of an uncommitted transaction. The client may have sent
-    /// it before learning that the transaction failed.
+    /// the `ack` before learning that the transaction failed.
     pub(super) fn is_passed(&self, acknowledged: &GroupCursor) -> bool {
         self.span.as_ref().is_some_and(|span| !span.to.covers(acknowledged))
     }
@@ -49,7 +49,8 @@ impl Uncommitted {
         }
     }
 
-    /// Marks the records consumed by one request (step) of an open transaction as uncommitted, until it commits.
+    /// Marks the records consumed by one request (step) of an open transaction as uncommitted, until the transaction
+    /// commits.
     pub(crate) fn add_step(&mut self, transaction: TransactionId, span: Span) {
         self.transaction = Some(transaction);
         self.stepped = Some(span.to.clone());

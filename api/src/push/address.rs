@@ -40,8 +40,8 @@ pub(super) enum Denied {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Allowed {
     pub(super) networks: Vec<IpNet>,
-    /// Whether loopback is allowed. It is if the node listens on loopback and has no accounts, because its clients can
-    /// then reach loopback addresses themselves.
+    /// Whether loopback is allowed. True if the node listens on loopback and has no accounts, because the node's
+    /// clients can then reach loopback addresses themselves.
     pub(super) loopback: bool,
 }
 

@@ -50,7 +50,7 @@ impl Connections {
         self.idle.pop().map(|(connection, _)| connection).or_else(new)
     }
 
-    /// Waits until the user who owns the queue may open one more connection. Used by a queue that has none.
+    /// Waits until the user who owns the queue may open one more connection. Called when the queue has no connection.
     pub(super) fn wait_for_permit(&self) -> BoxFuture<'static, Result<Connection, Error>> {
         let limit = self.of_owner.clone();
         Box::pin(async move {
@@ -60,8 +60,8 @@ impl Connections {
         })
     }
 
-    /// Returns a webhook connection to the idle pool. A connection that has been used is closed instead if connections
-    /// are scarce: this queue is over its limit, or another queue is waiting for one.
+    /// Returns a webhook connection to the idle pool. If this queue is over its connection limit or another queue is
+    /// waiting for a connection, the connection is closed instead, unless it has not sent a request yet.
     pub(super) fn put_back(&mut self, connection: Connection, now: Instant) {
         if connection.client.is_none() || !self.is_contended() {
             self.idle.push((connection, now));
@@ -69,7 +69,7 @@ impl Connections {
     }
 
     /// Closes idle push connections that have timed out. If this queue is over its connection limit or another queue is
-    /// waiting for a connection, it also closes every idle connection that has been used.
+    /// waiting for a connection, also closes all other idle connections, except those that have not sent a request yet.
     pub(super) fn expire(&mut self, now: Instant) {
         let is_contended = self.is_contended();
         self.idle.retain(|(connection, since)| match connection.client {

@@ -29,7 +29,7 @@ const URL_BYTES_MAX: usize = 2_048;
 /// How much of a response body is read so that the connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// An unused connection is closed after this time.
+/// An idle connection is closed after this time.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: HeaderName = HeaderName::from_static("tidegate-retry");
@@ -134,7 +134,7 @@ pub(super) struct Endpoint {
     timeout: Duration,
 }
 
-/// A client that sends one request at a time, so that it has one socket.
+/// An HTTP client that sends one request at a time, and therefore needs only one socket.
 #[derive(Debug)]
 pub(super) struct HttpClient {
     /// The IP address rules under which this client was created. The client is replaced when they change.

@@ -26,7 +26,7 @@ const BREAKER_THRESHOLD: usize = 5;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
-/// The maximum number of records whose retry state is tracked after the endpoint failed to accept them.
+/// The maximum number of failed records whose retry state is tracked.
 const WAITING_MAX: usize = 10_000;
 /// The maximum number of candidate records for a probe, the trial request sent while the circuit breaker is open.
 const PROBE_CHOICE_MAX: usize = 1_000;

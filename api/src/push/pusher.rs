@@ -32,7 +32,7 @@ const ATTEMPTS_KEPT: usize = 100;
 const TICK: Duration = Duration::from_millis(500);
 /// The maximum total size of the candidate records for a trial request while the circuit breaker is open.
 const PROBE_CHOICE_BYTES: usize = 16 << 20;
-/// A wait for quota or for a connection that exceeds this time is shown in the queue's push status.
+/// If a queue waits longer than this for quota or for a connection, its push status shows the wait.
 const LONG_WAIT: Duration = Duration::from_secs(10);
 /// How long a stopping pusher waits for its pending fetch of records from the queue.
 const LAST_RECEIVE_WAIT: Duration = Duration::from_millis(200);
@@ -144,7 +144,8 @@ impl Pusher {
         }
     }
 
-    /// Whether the user's outgoing byte quota allows a push. It is rechecked periodically, because it may be raised.
+    /// Whether the user's outgoing byte quota allows a push. The check is repeated periodically, because the quota may
+    /// be raised.
     fn is_within_quota(&mut self, now: Instant) -> bool {
         self.quota.allows(self.runner.charge(Direction::Out, 0), now)
     }

@@ -4,8 +4,8 @@
 //! preserves their order. An append is not on any disk while it waits here, so the client gets its response only after
 //! the leader's receipt arrives.
 //!
-//! If a later sequence from the same producer is already queued, the append gets a separate queue, because the leader
-//! buffers the later sequence until this append arrives.
+//! An append gets a separate queue if an append with a later sequence from the same producer is already queued. The
+//! leader buffers the later append until the earlier one arrives, so in a single queue each would wait for the other.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -40,8 +40,8 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct QueueId {
     of: PartitionRef,
-    /// Set if this queue is for an append that its producer's later append has overtaken. The leader makes the later
-    /// append wait for this one, so this one must not queue behind it.
+    /// Set if this queue is for an append that was overtaken by a later append from the same producer. The leader makes
+    /// the later append wait for the earlier one, so the earlier append must not queue behind the later one.
     overtaken: Option<OutOfOrderAppend>,
 }
 

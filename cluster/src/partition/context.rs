@@ -37,6 +37,7 @@ pub(crate) struct PartitionContext {
     /// A separate queue for in-sync followers that wait to delete the records below their leader's log start offset.
     /// These deletions are urgent, because a follower does not fetch while it waits, which delays producers.
     pub(crate) urgent_trims: Limit,
-    /// A counter that rises when a replica on this node becomes leader or follower, to wake tasks that wait for that.
+    /// A counter that rises when a replica on this node becomes leader or follower. It wakes the tasks that wait for
+    /// such a role change.
     pub(crate) role_changes: watch::Sender<u64>,
 }

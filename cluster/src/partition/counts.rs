@@ -48,15 +48,15 @@ impl Counts {
         Self { node: Arc::new(node), topic: Arc::default() }
     }
 
-    /// The counters for a partition of `topic`. All partitions of a topic share its traffic, which continues if a
-    /// partition is closed and opened again.
+    /// The counters for a partition of `topic`. All partitions of a topic share the topic's traffic counters, which
+    /// keep their values if a partition is closed and opened again.
     pub(crate) fn of_topic(&self, topic: &TopicName) -> Self {
         let mut topics = self.node.topics.lock();
         let traffic = topics.entry(topic.clone()).or_default();
         Self { node: Arc::clone(&self.node), topic: Arc::clone(traffic) }
     }
 
-    /// Removes the traffic of a deleted topic. A new topic of the same name begins at 0.
+    /// Removes the traffic counters of a deleted topic. A new topic of the same name begins at 0.
     pub(crate) fn forget(&self, topic: &TopicName) {
         self.node.topics.lock().remove(topic);
     }

@@ -82,7 +82,7 @@ impl DiskFaults {
         }
     }
 
-    /// When the next attempt to repair the log is due; `None` if none is.
+    /// When the next attempt to repair the log is due; `None` if no attempt is scheduled.
     pub(super) fn repair_at(&self) -> Option<Instant> {
         self.repair_at
     }

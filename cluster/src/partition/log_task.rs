@@ -100,7 +100,7 @@ impl LogTask {
         }
     }
 
-    /// The offsets of the partition. The channel is closed when the log is.
+    /// The offsets of the partition. The channel is closed when the log is closed.
     pub(super) fn offsets(&self) -> watch::Receiver<PartitionOffsets> {
         self.offsets.subscribe()
     }
@@ -402,7 +402,7 @@ impl LogTask {
         self.faults.clear_schedule();
     }
 
-    /// Syncs and closes the log. Afterwards nothing touches the directory, so that another log may take it over.
+    /// Syncs and closes the log. Afterwards nothing touches the directory, so that another log may use the directory.
     async fn close(&mut self) {
         self.tasks.finish().await;
         self.memory.clear();

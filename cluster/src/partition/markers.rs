@@ -24,8 +24,8 @@ impl Partition {
         self.guards.lock().take(holder, epoch)
     }
 
-    /// Revokes a producer's verification guards, which stops late writes. Waits until all its batches are acknowledged,
-    /// and returns the first offset of its open transaction.
+    /// Revokes a producer's verification guards, which stops late writes. Waits until all the producer's batches are
+    /// acknowledged, and returns the first offset of the producer's open transaction.
     ///
     /// # Errors
     /// As [`Partition::end_transaction`].
@@ -39,8 +39,8 @@ impl Partition {
         Ok(open.map(|open| open.first_offset))
     }
 
-    /// Ends the transaction that `marker` names, and waits until that is acknowledged. Returns whether the last stable
-    /// offset has reached `visible_at`.
+    /// Ends the transaction that `marker` names, and waits until the marker is acknowledged. Returns whether the last
+    /// stable offset has reached `visible_at`.
     ///
     /// # Errors
     /// The errors of an append. The call can be repeated after each of them.

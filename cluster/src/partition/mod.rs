@@ -123,7 +123,7 @@ impl QueueLimits {
     }
 }
 
-/// Records since when an older open transaction has held back the last stable offset and kept a commit waiting.
+/// The time at which a commit began to wait because an older open transaction holds back the last stable offset.
 #[derive(Debug)]
 struct StableOffsetStall {
     last_stable: Offset,
@@ -140,7 +140,7 @@ struct LatestRole {
 }
 
 /// Queue capacity reserved for one append. A request reserves slots in all its partitions before it sends any append,
-/// so that it is queued either everywhere or nowhere.
+/// so that the request is queued either in all of those partitions or in none.
 #[derive(Debug)]
 pub(crate) struct AppendSlot {
     admitted: Permits,
@@ -291,7 +291,7 @@ impl Partition {
     }
 
     /// Waits for queue capacity for an append that is [in order](Append::is_in_order). The append keeps the `request`'s
-    /// permits until it is written, because they account for its memory on the node.
+    /// permits until it is written, because the permits account for the append's memory on the node.
     ///
     /// # Errors
     /// As [`Partition::reserve`].
@@ -362,7 +362,7 @@ impl Partition {
         }
     }
 
-    /// Runs `job` with the log, on a disk thread, before the next write. Once the job is queued, it runs also if the
+    /// Runs `job` with the log, on a disk thread, before the next write. Once the job is queued, it runs even if the
     /// caller stops waiting.
     ///
     /// # Errors

@@ -101,8 +101,8 @@ mod tests {
         assert_eq!(results.map(|mut result| result.try_recv().is_ok()), [true, false, true, false]);
     }
 
-    /// After a failed write, only an append without any record in the log gets the error itself, which says that
-    /// nothing was written.
+    /// After a failed write, only an append without any record in the log gets the write's own error, which tells the
+    /// client that nothing was written.
     #[test]
     fn records_in_the_log_have_an_unknown_outcome() {
         let mut pending = PendingAcks::default();

@@ -64,8 +64,8 @@ pub(crate) struct Assignment {
     /// The high watermark moves only if this number of replicas is in sync, the leader included.
     pub(crate) in_sync_min: usize,
     pub(crate) partition_epoch: u32,
-    /// Whether the high watermark is held back until the leader confirms its ISR to the controller. That is required
-    /// after an election, and after a replica leaves the ISR.
+    /// Whether the high watermark is held back until the leader confirms its ISR to the controller. The leader must
+    /// confirm the ISR after an election, and after a replica leaves the ISR.
     pub(crate) is_unconfirmed: bool,
     /// Whether too few replicas are in sync, and too few eligible ones are online to change that soon; see
     /// [`tidegate_model::metadata::election::ElectionState::is_under_min_isr`].
@@ -135,7 +135,8 @@ pub(super) struct FollowerReport {
     pub(super) log_start: u64,
     /// Whether the follower's disk is full.
     pub(super) is_full: bool,
-    /// The id of the reassignment that added this follower, in its own metadata; see [`Assignment::added_by`].
+    /// The id of the reassignment that added this follower, according to the follower's own metadata; see
+    /// [`Assignment::added_by`].
     pub(super) added_by: Option<u64>,
 }
 

@@ -12,8 +12,9 @@ use tidegate_storage::SyncObserver;
 use super::counts::Counts;
 use crate::limits::Limit;
 
-/// How much each append in flight per CPU core adds to the minimum interval between syncs of the write-ahead log. For
-/// example, 40 appends on 4 cores give 160 µs. The value is about half the CPU time of the smallest produce request.
+/// The minimum interval between syncs of the write-ahead log is this value times the number of appends in flight per
+/// CPU core. For example, 40 appends on 4 cores give 160 µs. The value is about half the CPU time of the smallest
+/// produce request.
 const INTERVAL_PER_APPEND: Duration = Duration::from_micros(16);
 const INTERVAL_MAX: Duration = Duration::from_millis(1);
 

@@ -29,8 +29,8 @@ impl Partition {
         Ok(permits)
     }
 
-    /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. Once
-    /// polled, the trim runs to its end, even if the caller stops waiting.
+    /// Removes the records before the offset `before`. Returns the new start of the log, which may be greater than
+    /// `before`. Once polled, the trim runs to its end, even if the caller stops waiting.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::LeaderUnavailable`] if the partition is closed;

@@ -1,7 +1,7 @@
 //! Applies role and config changes from the metadata to the open partitions.
 //!
-//! A failover waits for this, so it never waits for the disk. Opening and closing logs is the work of
-//! [`reconcile`](super::reconcile), which may be several versions of the metadata behind.
+//! A failover has to wait until these changes are applied, so this module never waits for the disk. Opening and closing
+//! logs is the work of [`reconcile`](super::reconcile), which may be several versions of the metadata behind.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

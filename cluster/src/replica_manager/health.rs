@@ -36,7 +36,8 @@ impl PartitionRegistry {
 
     /// The partitions whose leadership this node should resign, each with its leader epoch. A leader whose log is
     /// damaged or has failed resigns if another replica is in sync. A leader whose disk is full or stalled resigns if
-    /// `min.insync.replicas` is met without it. A leader that has already stepped down locally is always listed.
+    /// `min.insync.replicas` is met without that leader. A leader that has already stepped down locally is always
+    /// listed.
     pub(crate) fn resignations(&self) -> Vec<(PartitionId, LeaderEpoch)> {
         let is_full = self.store.why_full().is_some();
         let mut resignations = Vec::new();

@@ -1,5 +1,5 @@
 //! Maintains the node's [journal](tidegate_storage::journal), its write-ahead log. Settling a log syncs the log's own
-//! files, so that the journal files that hold its records can be reused.
+//! files, after which the journal files that hold the log's records can be reused.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::registry::PartitionRegistry;
 
 /// How many partitions sync their segments concurrently when the write-ahead log cannot accept appends. Syncing
-/// segments frees space in that log. Normally partitions sync one at a time, so as not to slow down its writes.
+/// segments frees space in the write-ahead log. Normally partitions sync one at a time, so as not to slow down writes
+/// to the write-ahead log.
 const URGENT_SETTLING_MAX: usize = 8;
 
 impl PartitionRegistry {

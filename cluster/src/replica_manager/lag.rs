@@ -1,5 +1,5 @@
-//! Measures the replication lag of the partitions that this node leads. The leader measures it, because a stalled
-//! follower cannot.
+//! Measures the replication lag of the partitions that this node leads. The leader measures the lag, because a stalled
+//! follower cannot measure its own.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -39,7 +39,8 @@ enum Attempt {
 }
 
 impl PartitionRegistry {
-    /// Opens and removes logs to match each new metadata version, after its leadership changes have been applied.
+    /// Opens and removes logs to match each new metadata version, after that version's leadership changes have been
+    /// applied.
     pub(super) async fn follow_assignments(self: Arc<Self>) {
         let mut assigned = self.assigned.subscribe();
         loop {
@@ -135,8 +136,8 @@ impl PartitionRegistry {
         slots
     }
 
-    /// Creates the new logs of a large topic in bulk. Logs that are not returned, for example after an error, are
-    /// opened one by one.
+    /// Creates the new logs of a large topic in bulk. Any logs that this function does not return, for example after an
+    /// error, are opened one by one.
     async fn create_together(
         &self,
         topic: &Arc<Topic>,

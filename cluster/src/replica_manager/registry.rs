@@ -58,8 +58,8 @@ impl Slot {
 
 pub(super) type Slots = HashMap<PartitionIndex, Slot>;
 
-/// A topic's replicas that are about to be added to the registry or were just removed from it, with the topic metadata
-/// last applied to them.
+/// Replicas of one topic that are about to be added to the registry or were just removed from it. Also holds the topic
+/// metadata that was last applied to these replicas.
 #[derive(Debug)]
 pub(super) struct TopicSlots {
     pub(super) topic: Arc<Topic>,

@@ -14,12 +14,13 @@ use tokio::time::{Instant, sleep};
 use crate::stored::blocking;
 
 /// How long a removal waits for readers to close the log's files. If a file is deleted while it is open, its disk
-/// blocks are freed when the last reader closes it, which blocks the async runtime.
+/// blocks are freed when the last reader closes the file, and freeing them blocks the async runtime.
 const READERS_TIME: Duration = Duration::from_secs(1);
 /// The pause after each log in `remove_slowly`, as a multiple of the time that the removal took.
 const PAUSE_FACTOR: u32 = 4;
 
-/// Tracks the deleted topics whose files are being removed in the background, where they cannot delay leader changes.
+/// Tracks the deleted topics whose files are being removed in the background, so that the removal cannot delay leader
+/// changes.
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     topics: watch::Sender<HashSet<TopicId>>,

@@ -19,7 +19,8 @@ use crate::partition::{Partition, RoleChange};
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// If the wall clock shifts against the monotonic clock by more than this many ms, it counts as a clock jump.
 const CLOCK_JUMP_MS: u64 = 1_000;
-/// How long retention waits for a partition's turn to delete segments before leaving it for the next check.
+/// How long retention waits for a partition's turn to delete segments. After this time, the partition is left for the
+/// next check.
 const TRIM_WAIT: Duration = Duration::from_secs(60);
 
 impl PartitionRegistry {

@@ -25,13 +25,13 @@ const BACKGROUND_READS_MAX: usize = 4;
 /// The local state of the partition that a follower's request names.
 pub(super) enum TargetPartition {
     Open(Arc<Partition>),
-    /// The node is still opening new logs. The follower is told to retry only after that, because retries for thousands
-    /// of partitions would slow the opening down.
+    /// The node is still opening new logs. The follower is not told to retry until those logs are open, because retries
+    /// for thousands of partitions would slow the opening down.
     Opening(BoxFuture<'static, ()>),
     Missing,
 }
 
-/// A follower's request for one partition that has finished waiting, so that the leader can respond to it.
+/// A follower's request for one partition. The request has finished waiting, so the leader can respond to it.
 #[derive(Debug)]
 pub(super) struct Ready {
     pub(super) call: u64,
@@ -71,7 +71,8 @@ impl PendingReads {
         (can_read || !self.finished.is_empty()) && self.sent_bytes < self.credit
     }
 
-    /// Takes the next request to serve. Finished reads come first, so that no new read starts while they hold memory.
+    /// Takes the next request to serve. Finished reads come first, so that no new read starts while their results hold
+    /// memory.
     fn pop(&mut self) -> Option<Ready> {
         self.finished.pop_front().or_else(|| self.calls.pop_front())
     }

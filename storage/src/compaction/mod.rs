@@ -14,10 +14,10 @@
 //!                    5 rename it to <base>.log, sync dir
 //! ```
 //!
-//! The last batch of the rewritten segments is always kept, as an empty batch if all its records are removed. As a
-//! result, a segment still ends where the next one starts, the log end offset never moves, and a reader finds a batch
-//! after every offset. A compacted segment may have offset gaps. The log gets an entry in `cleaner-offset-checkpoint`
-//! before its first compacted segment is installed; in a log without that entry, offset gaps are treated as damage.
+//! The last batch of the rewritten segments is always kept, even if all its records are removed. As a result, a segment
+//! still ends where the next one starts, the log end offset never moves, and a reader finds a batch after every offset.
+//! A compacted segment may have offset gaps. The log gets an entry in `cleaner-offset-checkpoint` before its first
+//! compacted segment is installed; in a log without that entry, offset gaps are treated as damage.
 //!
 //! A run stops at the last stable offset. Aborted records are removed, and never supersede an earlier record with the
 //! same key. Committed batches lose their transactional bit, and transaction markers are removed. Segments are

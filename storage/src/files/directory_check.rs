@@ -1,8 +1,8 @@
 //! Checks whether a node may use a directory as its data directory, before anything in the directory is changed.
 //!
 //! A node rejects a directory that contains unrelated files (as with `--data-dir ~`). It also rejects a directory that
-//! has lost its `metadata/`, because it would otherwise create a new, empty cluster that does not know the existing
-//! partitions.
+//! has lost its `metadata/`, because the node would otherwise create a new, empty cluster that does not know the
+//! existing partitions.
 
 use std::io::ErrorKind;
 use std::path::Path;

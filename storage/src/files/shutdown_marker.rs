@@ -2,8 +2,8 @@
 //!
 //! After closing all its logs, a node writes Kafka's `.kafka_cleanshutdown`. The next startup removes this marker
 //! before it writes anything else. While a node runs, `boot-id` holds the id of the machine's current boot. If the
-//! clean shutdown marker is missing, the boot id shows whether only the process exited, which loses no written data, or
-//! the machine went down, which loses unsynced data.
+//! clean shutdown marker is missing, the boot id shows whether only the process exited or the whole machine went down.
+//! A process exit loses no written data, whereas a machine crash loses unsynced data.
 //!
 //! ```text
 //! .kafka_cleanshutdown    {"version":0,"brokerEpoch":17}

@@ -6,8 +6,8 @@
 /// The number of files that the journal (write-ahead log) writes to in rotation.
 pub(super) const FILES: usize = 4;
 
-/// The number of journal (write-ahead log) files in use at which the node starts to free the oldest one. To free it,
-/// every log with batches in that file syncs its own segment. The journal has four files, so writes continue meanwhile.
+/// When this many journal (write-ahead log) files are in use, the node starts to free the oldest one. To free it, every
+/// log with batches in that file syncs its own segment. The journal has four files, so writes continue meanwhile.
 const SETTLE_FILES: u64 = 3;
 
 /// The location of a frame (one journal write) in the journal's files.
@@ -94,7 +94,7 @@ impl Ring {
         (self.files < FILES && file_of(self.next.file_seq + 1) == self.files && is_near).then_some(self.files)
     }
 
-    /// Makes a new journal (write-ahead log) file available for writes, after it has been listed in the journal's
+    /// Makes a new journal (write-ahead log) file available for writes, after the file has been listed in the journal's
     /// checkpoint.
     pub(super) fn add_file(&mut self) {
         self.files += 1;

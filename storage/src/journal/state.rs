@@ -19,7 +19,7 @@ pub(super) enum Phase {
     Empty,
     Open(OpenJournal),
     /// The journal contains data but accepts no writes, because the data is from an earlier process or a write has
-    /// failed. It is emptied once all its batches are synced in their segments.
+    /// failed. The journal is emptied once all its batches are synced in their segments.
     Closed,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct JournaledLog {
 pub(super) struct State {
     pub(super) phase: Phase,
     pub(super) logs: HashMap<LogKey, JournaledLog>,
-    /// The write error that closed the journal. It is kept until journal maintenance reports it.
+    /// The write error that closed the journal. The error is kept until journal maintenance reports it.
     pub(super) failure: Option<Error>,
 }
 

@@ -67,8 +67,8 @@ pub(crate) struct Recovered {
     pub(crate) log_end: Offset,
 }
 
-/// Remembers whether the checkpoint files already show that this log exists and that it has had records. Asking a
-/// checkpoint each time could block, because it is locked while it is written.
+/// Remembers whether the checkpoint files already show that this log exists and that it has had records. Looking this
+/// up each time could block, because a checkpoint is locked while it is being written.
 #[derive(Debug)]
 struct SavedState {
     /// Whether a checkpoint shows that the log exists.

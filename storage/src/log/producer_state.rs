@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The `.idempotency` file spares recovery from reading batch headers, and is the only source of information about
-//! deleted batches. It is written whenever the log has grown by the size of the file, and before batches that it does
-//! not yet cover are deleted.
+//! deleted batches. The file is written whenever the log has grown by the file's size. It is also written before the
+//! log deletes batches that the file does not yet cover.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -90,7 +90,8 @@ impl PartitionLog {
         write_atomically(self.disk.io.as_ref(), &path, &state_file::encode(&kept)).map_err(Error::io("write", &path))
     }
 
-    /// Removes the file of an earlier truncation, which may describe records that are about to be truncated.
+    /// Removes the producer state file left by an earlier truncation. That file may describe records that are about to
+    /// be truncated.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -144,8 +145,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the producer state after it has changed without an append. Returns whether it is on disk. The log must be
-    /// synced.
+    /// Saves the producer state after it has changed without an append. Returns whether the state is on disk. The log
+    /// must be synced.
     pub(super) fn save_producers_again(&mut self) -> bool {
         self.producer_files.is_outdated = true;
         self.save_producers()

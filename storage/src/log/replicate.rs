@@ -1,15 +1,15 @@
 //! The follower's write path: appends the leader's batches with their original offsets and leader epochs.
 //!
-//! A follower first finds where its log diverges from the leader's. It asks the leader for the end offset of its own
-//! last epoch ([`PartitionLog::last_epoch`], [`PartitionLog::epoch_end`]), passes the response to
+//! A follower first finds where its log diverges from the leader's. It asks the leader for the end offset of the
+//! follower's last epoch ([`PartitionLog::last_epoch`], [`PartitionLog::epoch_end`]), passes the response to
 //! [`PartitionLog::truncate_to_epoch_end`], and repeats this until no epoch is left to ask for. It then appends what
 //! the leader sends ([`PartitionLog::append_replicated`]) and deletes its records below the leader's log start offset.
 //! If the leader's log starts after the follower's ends, the follower starts over at that offset
 //! ([`PartitionLog::begin_at`]).
 //!
-//! Compaction removes batches from the leader's log, which leaves offset gaps. The follower fills each gap with an
-//! empty batch, so its active segment never has gaps. A gap there can then be treated as damage, which matters because
-//! no CRC covers offsets.
+//! Compaction removes batches from the leader's log, which leaves offset gaps. The follower fills each gap with a batch
+//! without records, so its active segment never has gaps. A gap there can then be treated as damage. No CRC covers
+//! offsets, so a CRC check would not find such damage.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -21,7 +21,7 @@ use crate::Error;
 use crate::transactions::{end_of, missing_offsets};
 
 /// The maximum number of already handled offset gaps that a follower remembers. A gap in the leader's compacted log can
-/// make the follower truncate and fetch again. Remembering the gap keeps it from doing so twice.
+/// make the follower truncate and fetch again. The follower remembers the gap so as not to do that twice.
 const PASSED_GAPS_MAX: usize = 1024;
 
 impl PartitionLog {
@@ -167,8 +167,8 @@ impl PartitionLog {
         None
     }
 
-    /// Checks that the leader's batches are in order, and fills each offset gap that compaction left with an empty
-    /// batch.
+    /// Checks that the leader's batches are in order, and puts a batch without records into each offset gap left by
+    /// compaction.
     fn without_gaps(&self, batches: &[SequencedBatch]) -> Result<Vec<SequencedBatch>, Error> {
         let mut end = self.log_end;
         let mut epoch = self.epochs.latest().unwrap_or(LeaderEpoch::ZERO);
@@ -219,8 +219,9 @@ impl PartitionLog {
     }
 }
 
-/// Builds an empty batch that covers the offsets from `first` to `last`, so that a follower's log has no offset gap. If
-/// it replaces one of the leader's batches, it keeps that batch's producer id, epoch and sequence.
+/// Builds a batch that has no records but covers the offsets from `first` to `last`, so that a follower's log has no
+/// offset gap. If the new batch replaces one of the leader's batches, it keeps the replaced batch's producer id, epoch
+/// and sequence.
 fn empty_batch(
     first: Offset,
     last: Offset,

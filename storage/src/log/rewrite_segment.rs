@@ -117,7 +117,8 @@ impl PartitionLog {
         Ok((active, end))
     }
 
-    /// Removes an empty segment left by a roll that failed, because the active segment will grow past its base offset.
+    /// Removes an empty segment left by a failed roll. The active segment will grow past the empty segment's base
+    /// offset, so the two would overlap.
     fn remove_later_segments(&self, active: Offset) -> Result<(), Error> {
         let io = self.disk.io.as_ref();
         for entry in io.list(&self.directory).map_err(Error::io("list", &self.directory))? {

@@ -116,7 +116,7 @@ impl PartitionLog {
         })
     }
 
-    /// Builds the transaction state of a log that has no transactions in `offsets`. Reads the log to find where its
+    /// Builds the transaction state of a log that has no transactions in `offsets`. Reads the log to find where the
     /// last record ends, because the state needs that offset and no file stores it.
     fn without_transactions(&self, offsets: Range<Offset>) -> Result<Transactions, Error> {
         let end = offsets.end;
@@ -229,8 +229,8 @@ impl Replay {
         self.damage.get_or_insert(error);
     }
 
-    /// Discards the saved transaction state if compaction may have removed the marker of a transaction that it lists as
-    /// open. Returns true in that case, and the caller must rebuild the state from all of the log's batches.
+    /// Discards the saved transaction state if compaction may have removed the marker of a transaction that the state
+    /// lists as open. Returns true in that case, and the caller must rebuild the state from all of the log's batches.
     pub(super) fn begin_again_if_outdated(&mut self) -> bool {
         if self.is_outdated {
             self.transactions = Transactions::starting_at(self.first);

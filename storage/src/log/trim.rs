@@ -111,7 +111,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes the sealed segments that lie entirely below the log start offset from the log, and returns their files
+    /// Removes from the log the sealed segments that lie entirely below the log start offset, and returns their files
     /// for deletion.
     fn drop_trimmed(&mut self) -> RemovedSegments {
         let mut segments = Vec::clone(&self.shared.segments.load());

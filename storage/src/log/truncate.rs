@@ -243,8 +243,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes the log reject writes if the truncation failed, because the next startup would complete the truncation and
-    /// remove any records appended in the meantime.
+    /// Makes the log reject writes if the truncation failed. Otherwise, records appended after the failure would be
+    /// lost when the next startup completes the truncation.
     fn poison_unless(&mut self, finished: Result<(), Error>) -> Result<(), Error> {
         finished.map_err(|error| if self.is_writable() { self.poison(&error) } else { error })
     }

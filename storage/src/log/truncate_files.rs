@@ -180,7 +180,7 @@ pub(crate) fn finish_interrupted(disk: &Disk, directory: &Path, checkpoints: &Lo
     Ok(())
 }
 
-/// Truncates the last segment that a log truncation keeps to `bytes` bytes, and syncs it.
+/// Shortens a segment to `bytes` bytes, and syncs it. The segment is the last one that a log truncation keeps.
 fn cut(disk: &Disk, directory: &Path, KeptSegment { base, bytes }: KeptSegment) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let path = directory.join(file_name(base, "log"));
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
     use crate::io::Faulty;
 
-    /// A truncation survives writing and reading; a file that was truncated or has one wrong bit is rejected.
+    /// A saved truncation is read back unchanged; a file that is incomplete or has one wrong bit is rejected.
     #[test]
     fn a_damaged_file_is_refused() {
         let offset = |n| Offset::new(n).unwrap();

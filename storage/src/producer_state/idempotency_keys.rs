@@ -1,8 +1,8 @@
 //! Remembers a partition's idempotency keys in arrival order, each with the offset of its records.
 //!
-//! A key uses 24 bytes, plus 5 bytes in a hash table that is at least half full. It expires when the idempotency window
-//! has passed since its arrival, or is evicted earlier if there are too many keys. [`IdempotencyKeys::remembered_ms`]
-//! then reports the shortened window.
+//! A key uses 24 bytes, plus 5 bytes in a hash table that is at least half full. A key expires when the idempotency
+//! window has passed since its arrival, or is evicted earlier if there are too many keys.
+//! [`IdempotencyKeys::remembered_ms`] then reports the shortened window.
 
 use std::collections::VecDeque;
 

@@ -9,7 +9,8 @@
 //!
 //! After a marker with a new epoch, sequence and last offset are −1.
 //!
-//! Source: `ProducerStateManager.java` of Apache Kafka. The file has no idempotency keys, which Kafka does not have.
+//! Source: `ProducerStateManager.java` of Apache Kafka. The file has no idempotency keys, because Kafka has no such
+//! feature.
 
 use tidegate_types::Offset;
 use tidegate_types::producer_id::{ProducerId, sequence_after};

@@ -1,6 +1,6 @@
 //! Reads and writes `%020d.idempotency`, which holds the state of all producers and idempotency keys below the offset
 //! in the file name. Recovery then reads only the batch headers after that offset. If the file is missing or damaged,
-//! it reads all headers in the log. Kafka has no such file.
+//! recovery reads all headers in the log. Kafka has no such file.
 //!
 //! ```text
 //! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i64 last arrival of keys removed early, −1

@@ -1,4 +1,5 @@
-//! A cache of open sealed segments (LRU). All other sealed segments have no file handle and no index in memory.
+//! A cache of open sealed segments (LRU). A sealed segment that is not in the cache has no file handle and no index in
+//! memory.
 
 use std::any::Any;
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
-//! A segment's sparse offset index, which maps an offset to the file position at which to start reading. It is kept in
-//! memory, and written next to a sealed segment in Kafka's format. Each 8-byte entry holds a batch's last offset,
-//! relative to the segment's base offset, and the batch's position.
+//! A segment's sparse offset index, which maps an offset to the file position at which to start reading. The index is
+//! kept in memory, and written next to a sealed segment in Kafka's format. Each 8-byte entry holds a batch's last
+//! offset, relative to the segment's base offset, and the batch's position.
 
 use tidegate_types::{BatchHeader, Offset};
 

@@ -405,7 +405,7 @@ impl<'c> RequestLoop<'c> {
         Ok(())
     }
 
-    /// Sends a response, together with the responses to other produce requests that the same disk sync completed.
+    /// Sends a response. If the same disk sync completed other produce requests, their responses are sent as well.
     async fn respond(&mut self, first: Response) -> Result<(), Closed> {
         let mut next = Some(first);
         while let Some(Response { header, body, admitted: _until_sent }) = next {

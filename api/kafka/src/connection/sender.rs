@@ -24,8 +24,8 @@ const SENDFILE_BYTES_MIN: u64 = 32 << 10;
 const WRITE_BYTES: usize = 128 << 10;
 /// How long a client has to read each part of a response.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
-/// While a fetch response waits for a slow client, the segment files that it keeps open are recounted at this interval,
-/// to enforce the open-file limit.
+/// A fetch response keeps segment files open while it waits for a slow client. These files are recounted at this
+/// interval, to enforce the open-file limit.
 const FILE_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]

@@ -1,4 +1,4 @@
-//! Writes the response to a `Fetch`. The library's encoder would copy the batches.
+//! Writes the response to a `Fetch`. The protocol library's encoder is not used, because it would copy the batches.
 
 use bytes::BufMut as _;
 use tidegate_cluster::gateway::{ReadContent, ReadResponse, ReadSet, TopicRef};

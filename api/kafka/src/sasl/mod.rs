@@ -16,8 +16,8 @@ use uuid::Uuid;
 use self::messages::Scram;
 use crate::config::KafkaConfig;
 
-/// Maximum size of a SASL message. Without it, a client that re-authenticates could send a message as large as any
-/// request, and the node would copy it outside the per-user memory limits.
+/// Maximum size of a SASL message. Without this limit, a client that re-authenticates could send a message as large as
+/// any request, and the node would copy the message into memory that the per-user limits do not count.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of the first SCRAM message, which the connection keeps until the exchange ends.
 const SCRAM_FIRST_BYTES_MAX: usize = 4 << 10;

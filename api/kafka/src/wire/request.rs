@@ -15,7 +15,7 @@ const ELEMENT_BYTES: usize = 256;
 pub enum WireError {
     #[error("this node does not serve version {version} of request {key} (a Kafka API key)")]
     Unknown { key: i16, version: i16 },
-    /// The client's `ApiVersions` request is too new. The response lists the versions that it can use instead.
+    /// The client's `ApiVersions` request is too new. The response lists the versions that the client can use instead.
     #[error("this node does not serve this version of ApiVersions")]
     NewerClient { correlation_id: i32 },
     #[error("a request frame is too short to contain an API key and a version")]

@@ -141,8 +141,8 @@ fn find<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
         .or_else(|| path.match_indices('.').find_map(|(at, _)| find(object.get(&path[..at])?, &path[at + 1..])))
 }
 
-/// Prepends the issuer's prefix to the claim, if the claim is a valid name. `*` is not, because it matches everyone in
-/// ACLs.
+/// Prepends the issuer's prefix to the claim, if the claim is a valid name. `*` is not a valid name, because it matches
+/// everyone in ACLs.
 fn prefixed(claim: &Value, config: &IssuerConfig) -> Option<String> {
     let is_name =
         |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && *name != "*" && !name.contains(char::is_control);

@@ -15,7 +15,7 @@ use super::keys::KeySet;
 pub struct IssuerFile {
     path: PathBuf,
     read: fn(&Path) -> io::Result<Vec<u8>>,
-    /// Held during a read, so that a file system that hangs takes only one thread.
+    /// Held during a read, so that only one thread is blocked if the file system hangs.
     reading: Arc<Mutex<()>>,
 }
 

@@ -135,7 +135,7 @@ impl Issuers {
         Ok(Entry { issuer: index, key: self.signer(issuer, &Arc::new(signed)).await?, claims })
     }
 
-    /// Finds the key that signed a token, and refetches the issuer's keys if it is unknown.
+    /// Finds the key that signed a token, and refetches the issuer's keys if the signing key is unknown.
     async fn signer(&self, issuer: &Issuer, signed: &Arc<Signed>) -> Result<Digest, JwtError> {
         let known = issuer.keys.current();
         if let Some(key) = self.signer_among(&known, signed).await? {

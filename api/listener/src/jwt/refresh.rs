@@ -15,8 +15,8 @@ use super::fetch::Fetcher;
 use super::keys::KeySet;
 use super::token::JwtError;
 
-/// The minimum time between downloads of an issuer's public keys that are triggered by JWTs with an unknown signing
-/// key. A failed download is retried after at most this time.
+/// A JWT with an unknown signing key triggers a download of the issuer's public keys. This is the minimum time between
+/// two such downloads. A failed download is retried after at most this time.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
 /// Maximum number of requests that can wait for one download of an issuer's public keys.
 const WAITING_MAX: usize = 1024;
@@ -83,7 +83,7 @@ impl Refresher {
     }
 
     /// Fetches the issuer's public keys again for a JWT whose signing key is not in `seen`. If a JWT already triggered
-    /// a fetch within the last `PAUSE`, it only returns the last fetch's result.
+    /// a fetch within the last `PAUSE`, this method only returns the last fetch's result.
     ///
     /// # Errors
     /// [`JwtError::Unavailable`] if that fetch failed, or if too many requests are waiting.

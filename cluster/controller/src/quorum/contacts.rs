@@ -35,7 +35,7 @@ pub(super) struct Contacts {
     accepted: Mutex<BTreeMap<u64, Instant>>,
     writes: Mutex<Writes>,
     /// Set while this node leads the quorum but gets no responses from a majority. The node then stops sending Raft
-    /// messages. If they still reached the other voters, they would keep those voters from electing a new leader.
+    /// messages. Otherwise its messages might still reach the other voters and keep them from electing a new leader.
     is_muted: AtomicBool,
     /// Set when a leader's log conflicts with entries that this node has already applied.
     is_forked: AtomicBool,
@@ -75,7 +75,8 @@ impl Contacts {
         *latest = sent_at.max(*latest);
     }
 
-    /// The quorum members that have accepted a request which this leader sent within the last `time`.
+    /// The quorum members that have accepted a recent request from this leader. A request is recent if it was sent
+    /// within the last `time`.
     pub(super) fn accepting(&self, time: Duration) -> BTreeSet<u64> {
         self.accepted
             .lock()

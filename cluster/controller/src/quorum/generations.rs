@@ -2,8 +2,9 @@
 //! was made.
 //!
 //! A running voter raises a counter on its disk, the store generation, at each heartbeat interval. It announces the new
-//! value only after saving it, and the other voters save it along with their own. A crash therefore never leaves a
-//! store with a lower generation than its peers have recorded for it; only an older copy has one.
+//! value only after saving it, and the other voters save that value along with their own generations. After a crash, a
+//! store's generation is therefore never lower than the value that the other voters have recorded. Only an older copy
+//! has a lower generation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -144,8 +144,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     /// Reads this node's Raft vote from disk. A node that was the leader before it restarted does not resume leading,
-    /// and must win a new election. Its store may have been restored from an older copy, and in the same term it could
-    /// then reuse log ids for different entries.
+    /// and must win a new election. Its store may have been restored from an older copy, and if the node went on
+    /// leading in the same term, it could reuse log ids for different entries.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = blocking(&self.kv, |kv| -> Result<_, Failure> {
             let Some(vote) = kv.vote()? else {

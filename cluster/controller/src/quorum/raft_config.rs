@@ -103,7 +103,8 @@ impl RaftTimeouts {
 pub struct RaftSnapshotPolicy {
     /// The number of new entries that triggers a snapshot and the removal of old entries.
     pub snapshot_after: u64,
-    /// The number of log entries kept after a snapshot, so that slightly lagging nodes can catch up without it.
+    /// The number of log entries kept after a snapshot, so that slightly lagging nodes can catch up without the
+    /// snapshot.
     pub keep: u64,
 }
 

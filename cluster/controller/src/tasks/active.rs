@@ -103,7 +103,7 @@ impl Controller {
         }
     }
 
-    /// Probes the nodes that peers have reported as possibly down, and fences each that refuses two connections in a
+    /// Probes the nodes that peers have reported as possibly down. A node is fenced if it refuses two connections in a
     /// row.
     async fn probe_suspects(&self) {
         loop {
@@ -131,8 +131,8 @@ impl Controller {
         }
     }
 
-    /// When one node has been unable to reach another for a session timeout, fences one of the two. That node stays
-    /// fenced until the link works again.
+    /// When one node has been unable to reach another for a session timeout, fences one of the two. The chosen node
+    /// stays fenced until the link works again.
     async fn watch_links(&self) {
         let mut suspect: Option<(NodeId, Instant)> = None;
         loop {

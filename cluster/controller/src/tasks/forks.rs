@@ -1,7 +1,8 @@
 //! Finds out whether members have committed different histories of the metadata.
 //!
-//! That happens only if a majority of the voters has lost entries. Raft does not expect it, and may not notice it. But
-//! each start of a node commits a registration with a random id, which the other history lacks.
+//! Histories diverge only if a majority of the voters has lost entries. Raft does not expect such a loss, and may not
+//! notice it. But each start of a node commits a registration with a random id, so a divergence shows as a registration
+//! that one history has and the other lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,9 @@
-//! Keeps this node a member of its cluster: sends heartbeats, and asks to join while they get no response.
+//! Keeps this node a member of its cluster: sends heartbeats, and asks to join for as long as the heartbeats get no
+//! response.
 //!
 //! A node with an empty store bootstraps a cluster only if it is the first initial voter and all other initial voters
 //! report that they have no cluster. Nodes that have lost their stores therefore never bootstrap a second cluster while
-//! another initial voter still has the first.
+//! another initial voter still belongs to the original cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

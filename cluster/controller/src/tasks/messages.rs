@@ -21,8 +21,8 @@ pub(super) struct NodeInfo {
     pub(super) cluster_id: Option<ClusterId>,
     /// Whether the node's metadata store is empty.
     pub(super) is_empty: bool,
-    /// Whether the node has ever registered with this data directory. Its metadata store can have entries before that,
-    /// from a controller that failed before it could commit the node's admission.
+    /// Whether the node has ever registered with this data directory. The node's metadata store can have entries even
+    /// before the node registers, if a controller sent them and then failed before committing the node's admission.
     pub(super) has_registered: bool,
     pub(super) versions: Versions,
     /// Whether the node asks to join automatically, instead of waiting for an operator to add it. The cluster may still

@@ -209,8 +209,8 @@ impl Controller {
         }
     }
 
-    /// Keeps the metadata hash current, which nodes compare to detect divergence. Hashing reads all metadata, so it
-    /// runs only after a heartbeat interval without changes.
+    /// Keeps the metadata hash current. Nodes compare their hashes to detect divergence. Hashing reads all metadata, so
+    /// it runs only after a heartbeat interval without changes.
     pub(super) async fn keep_hash(self: Arc<Self>) {
         let mut metadata = self.quorum.watch();
         loop {

@@ -1,8 +1,8 @@
 //! The active controller's in-memory heartbeat sessions, which decide when a node is fenced. This module reads no clock
 //! and does no I/O.
 //!
-//! A new controller gives every node a full session timeout. The previous controller gets three quarters of it, because
-//! it was already unresponsive during the election.
+//! A new controller gives every node a full session timeout. The previous controller gets three quarters of the
+//! timeout, because that node was already unresponsive during the election.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -86,8 +86,8 @@ impl NodeSessions {
         silent > 0 && 2 * silent >= voters.len()
     }
 
-    /// The nodes that the controller should fence. A node is listed if it has sent no heartbeat for `timeout`. It is
-    /// also listed if a metadata change has taken it more than `STALE_SESSIONS` times `timeout` to apply.
+    /// The nodes that the controller should fence. A node is listed if it has sent no heartbeat for `timeout`. A node
+    /// is also listed if it takes more than `STALE_SESSIONS` times `timeout` to apply a metadata change.
     ///
     /// The `u64` is the metadata version at which the node was last registered, fenced or unfenced.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {

@@ -34,7 +34,7 @@ impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
     }
 
     /// The most that a user may hold, given that it holds `used` now. If `is_shared` is true, part of the free capacity
-    /// is kept for other users. If it is false, this user may take all of it.
+    /// is kept for other users. Otherwise this user may take all the free capacity.
     pub fn limit(&self, used: usize, is_shared: bool) -> usize {
         let free = SIZE.saturating_sub(self.total);
         if is_shared { user_limit(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }

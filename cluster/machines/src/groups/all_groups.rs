@@ -309,7 +309,7 @@ impl GroupCoordinator {
 
     /// Returns a channel that signals when the member's assignment changes, so that a long poll can end early.
     ///
-    /// The coordinator numbers a member's heartbeats and polls, and `call` is the number of the one that is waiting.
+    /// The coordinator numbers a member's heartbeats and polls, and `call` is the number of the waiting request.
     /// Returns `None` if the member has no session, or if its session has not reached that number.
     pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
         self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())

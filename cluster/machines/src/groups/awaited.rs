@@ -27,8 +27,8 @@ impl AwaitedTopic {
 }
 
 impl GroupChange<'_> {
-    /// Remembers a leaving HTTP member's topic pattern and its subscribed topics that do not exist yet, so that the
-    /// group reads such topics from the start once they are created.
+    /// When an HTTP member leaves, remembers its topic pattern and those of its topics that do not exist yet. The group
+    /// then reads such topics from the start once they are created.
     pub(super) fn await_topics_of(&mut self, member: &MemberId, image: &MetadataImage, wall: Timestamp) {
         let Some(subscription) = self.group.subscriptions.get(member).filter(|it| it.protocol.is_http()) else {
             return;

@@ -80,8 +80,8 @@ impl GroupCursor {
     }
 
     /// Whether committing this cursor makes it unnecessary to commit `other`. This cursor must be at least as far in
-    /// every partition. If the member was asked to give up partitions, both cursors must also confirm the same such
-    /// request.
+    /// every partition. If the member was asked to give up partitions, both cursors must also confirm the same
+    /// revocation.
     pub fn covers(&self, other: &Self) -> bool {
         let is_reached = |(key, at): (_, &CursorPosition)| match self.positions.get(key) {
             Some(own) => own.next_offset >= at.next_offset,

@@ -18,7 +18,7 @@ use super::state::{AwaitedTopic, CommittedOffset, GroupRecord};
 
 impl GroupCoordinator {
     /// The topics for which a joining member need not choose start offsets. These are the topics in which the group has
-    /// offsets, and those that it reads from the beginning because they were created while it was empty.
+    /// offsets, and those that it reads from the beginning because they were created while the group was empty.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
         // A group restored from a backup has never had a member here, so it is unknown which of the restored topics

@@ -1,7 +1,7 @@
 //! Tracks which user owns each group, and enforces the owner's memory limit.
 //!
-//! A group belongs to the user that created it, until another user's member joins it while it is empty. A group that an
-//! administrator has prepared therefore passes to the user that consumes with it. Permissions do not depend on
+//! A group belongs to the user that created it, until the group is empty and another user's member joins. A group that
+//! an administrator has prepared therefore passes to the user that consumes with it. Permissions do not depend on
 //! ownership.
 
 use tidegate_model::error::Error;

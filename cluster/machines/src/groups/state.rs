@@ -22,8 +22,7 @@ const TEXT_BYTES: usize = 48;
 /// A member's subscription and timeouts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSubscription {
-    /// The id of a static member. A member that joins with this id inherits the partitions of the departed member that
-    /// had it.
+    /// The id of a static member. If the member leaves, a member that joins with the same id inherits its partitions.
     pub instance_id: Option<String>,
     pub rack: Option<String>,
     pub client_id: String,
@@ -80,7 +79,7 @@ pub struct Ownership {
     /// The partitions that the member has to give up.
     pub revoking: Assignment,
     /// Identifies the pending request that the member give up the partitions in `revoking`. The value is the group's
-    /// target epoch when the request was made, or 0 if there is none.
+    /// target epoch when the request was made, or 0 if no request is pending.
     pub revocation: i32,
     /// Whether the member is known not to be processing records. After a failover, the new coordinator then removes a
     /// silent member after its session timeout, instead of allowing it `max_poll_interval_ms`.
@@ -164,8 +163,8 @@ pub(super) struct PendingOffset {
 /// Topics that a group will read from their start when they are created.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AwaitedTopic {
-    /// A topic name that does not exist now: either the group had offsets in the topic when it was deleted, or a member
-    /// that has since left subscribed to it.
+    /// The name of a topic that does not exist now. Either the topic was deleted while the group had offsets in it, or
+    /// a member subscribed to the topic and later left the group.
     Name(TopicName),
     /// The `topic_regex` of a member that has left. The group reads matching topics that are created later from offset
     /// 0.
@@ -331,8 +330,8 @@ impl Group {
     }
 
     /// Commits or discards the offsets that a transaction has written. Returns true if one of their partitions is
-    /// unassigned or had no committed offset. The coordinator may then have to assign it or store a start offset, which
-    /// it postpones while a transaction is open.
+    /// unassigned or had no committed offset. The coordinator may then have to assign that partition or store a start
+    /// offset. Both actions are postponed while a transaction is open.
     pub(super) fn apply_marker(&mut self, producer_id: i64, outcome: Outcome) -> bool {
         let own = self.pending.iter().filter_map(|(key, all)| {
             let place = all.iter().position(|pending| pending.producer_id == producer_id)?;

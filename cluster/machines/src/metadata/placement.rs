@@ -4,7 +4,7 @@
 //! 1. Brokers that can open another partition come first, and among them those that are online and not drained.
 //! 2. The replicas of a partition are in as many racks as possible. A broker without a rack is a rack of its own.
 //! 3. The leaders and the replicas of the topic are spread evenly.
-//! 4. The partitions of one leader have different second replicas, so that its failure loads several nodes.
+//! 4. The partitions of one leader have different second replicas, so that several nodes share its load if it fails.
 //! 5. The leaders and the replicas of the cluster are spread evenly.
 
 use std::collections::BTreeMap;

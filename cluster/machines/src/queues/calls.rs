@@ -34,7 +34,7 @@ pub enum Call {
     EndTransaction {
         marker: Marker,
     },
-    /// Tells the coordinator that the start of its own log, which checkpoints have made obsolete, has been deleted.
+    /// Tells the coordinator that the start of its own log has been deleted. Checkpoints had made that part obsolete.
     Trimmed,
 }
 
@@ -48,8 +48,8 @@ pub enum QueueCall {
         settlements: Vec<Settlement>,
         acquire: Option<AcquireRequest>,
     },
-    /// Acknowledges records in a transaction, which locks them until it ends. `number` identifies the request within
-    /// the transaction. Returns [`Reply::Done`].
+    /// Acknowledges records in a transaction. They stay locked until the transaction ends. `number` identifies the
+    /// request within the transaction. Returns [`Reply::Done`].
     Lock {
         producer: ProducerEpoch,
         number: u32,

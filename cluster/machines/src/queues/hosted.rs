@@ -40,8 +40,8 @@ const DEAD_LETTERS_MAX: usize = 256;
 const KEYS_SHOWN: usize = 10;
 /// The interval between checks for expired records and timed-out members.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// A fallback timeout for a reply that is ready and only waits for the coordinator's log write. It expires only if the
-/// coordinator task has stopped.
+/// A fallback timeout for a reply that is ready and only waits for the coordinator's log write. The timeout expires
+/// only if the coordinator task has stopped.
 const READY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -60,7 +60,8 @@ pub(super) struct HostedQueue {
     outbox: Vec<PendingReply>,
     /// Deliveries that could not be sent because the worker had stopped waiting.
     abandoned: Vec<Receipt>,
-    /// The worker's credential for each lease that this coordinator has granted, so that revoking it can end the lease.
+    /// The worker's credential for each lease that this coordinator has granted, so that the lease can be ended if the
+    /// credential is revoked.
     credentials: BTreeMap<u64, Credential>,
     members: Members,
     errors: BTreeMap<StallCause, String>,
@@ -78,7 +79,7 @@ struct Worker {
     outcomes: Vec<Outcome>,
 }
 
-/// A long poll from the task that reads the queue's partitions, which is waiting to be told what to read next.
+/// A long poll from the task that reads the queue's partitions. The task is waiting to be told what to read next.
 #[derive(Debug)]
 struct Scanner {
     sender: oneshot::Sender<Reply>,
@@ -144,8 +145,8 @@ impl HostedQueue {
         records.extend(LogRecord::changes(self.definition.id, &self.queue.take_events()));
     }
 
-    /// Estimates the cost of a request that walks through the queue's records, such as a peek or an export, for rate
-    /// limiting. The unit is entries visited. Returns 0 for requests that are not rate limited.
+    /// Estimates, for rate limiting, the cost of a peek, an export or another request that walks through the queue's
+    /// records. The unit is entries visited. Returns 0 for requests that are not rate limited.
     pub(super) fn visits(&self, call: &QueueCall) -> usize {
         let Counts { ready, blocked, delayed, leased, dead_lettering } = self.queue.state().counts();
         let fifos_and_timers = ready + delayed + leased + dead_lettering;

@@ -29,7 +29,7 @@ use crate::coordinator::wire::WireError;
 /// state).
 pub(super) const LOG_BYTES_MIN: usize = 8 << 20;
 /// How many bytes of checkpoint data are added to one write of the coordinator's log. Client requests in the same write
-/// wait for it, so a large checkpoint is spread over several writes.
+/// must wait until that data is written, so a large checkpoint is spread over several writes.
 const STEP_BYTES: usize = 1 << 20;
 /// The size of a record without its value.
 const RECORD_BYTES: usize = 64;

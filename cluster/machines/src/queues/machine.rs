@@ -27,8 +27,8 @@ use crate::json_messages;
 /// The topic with the state of all queues.
 pub const QUEUES_TOPIC: &str = "__queue_state";
 
-/// The longest that a busy coordinator postpones the expiry of a worker's lease. It handles waiting requests first,
-/// because they may acknowledge the leased records.
+/// The longest that a busy coordinator postpones the expiry of a worker's lease. The coordinator handles waiting
+/// requests first, because they may acknowledge the leased records.
 const OVERDUE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) type CallBatch = crate::coordinator::CallBatch<LogRecord>;
@@ -76,7 +76,7 @@ impl StateMachine for QueueCoordinator {
         ],
     };
     const QUEUE: &'static str = "requests waiting for the coordinator of the queue";
-    /// Current metadata is required, because the machine treats a queue or topic that is missing from it as deleted.
+    /// Current metadata is required, because the machine treats a queue or topic as deleted if the metadata lacks it.
     const NEEDS_CURRENT_METADATA: bool = true;
 
     type Call = Call;
@@ -314,8 +314,8 @@ impl QueueCoordinator {
         Ok(())
     }
 
-    /// Releases a transaction's locks, and returns whether it was open. The marker is written last, so that a crash
-    /// cannot leave a lock without an open transaction.
+    /// Releases a transaction's locks, and returns whether the transaction was open. The marker is written last, so
+    /// that a crash cannot leave a lock without an open transaction.
     fn end_transaction(&mut self, marker: Marker, batch: &mut CallBatch) -> bool {
         let Some(open) = self.producers.end(marker) else { return false };
         let with_locks = self.queues.iter().filter(|(_, hosted)| hosted.queue.state().has_locks());

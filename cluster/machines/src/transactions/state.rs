@@ -45,8 +45,8 @@ pub(super) struct Producer {
     pub(super) owner: Option<Principal>,
     /// The producer id and epoch of the open transaction, or of the next one.
     pub(super) current: ProducerEpoch,
-    /// Whether the next transaction needs a new producer id. Set if partitions may hold batches with the `current` id
-    /// and epoch that the coordinator does not know about.
+    /// Whether the next transaction needs a new producer id. Set if partitions may hold batches that have the
+    /// `current` id and epoch and are unknown to the coordinator.
     pub(super) is_spent: bool,
     pub(super) timeout: Duration,
     pub(super) updated_at: Timestamp,
@@ -92,9 +92,9 @@ pub(super) struct Transaction {
     pub(super) reason: Option<AbortReason>,
     /// Whether the producer's next transaction reuses this producer epoch, as Kafka clients did before KIP-890.
     pub(super) keeps_epoch: bool,
-    /// The id of the coordinator's request that the transaction's partitions block its late writes before `EndTxn`
-    /// completes. Their confirmation must carry the same id. The id is cleared if a partition verifies the transaction
-    /// again (KIP-890), because that permits new writes. Not written to the log.
+    /// Before `EndTxn` completes, the coordinator asks the transaction's partitions to block the transaction's late
+    /// writes. This field is the id of that request, and the confirmation must carry the same id. The id is cleared if
+    /// a partition verifies the transaction again (KIP-890), because that permits new writes. Not written to the log.
     pub(super) revocation_round: Option<u64>,
     /// The partitions that the transaction writes to, including those of `__consumer_offsets`.
     pub(super) partitions: BTreeMap<PartitionRef, Participant>,

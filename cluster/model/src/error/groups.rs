@@ -42,7 +42,7 @@ pub enum MemberError {
     #[error("the request has no valid member id")]
     Unnamed,
     /// A newer member has taken over the instance id.
-    #[error("another member has taken over the instance id")]
+    #[error("another member has taken over the instance id; give each consumer its own instance id")]
     InstanceFenced,
     /// The request's generation differs from the member's.
     #[error("the request's generation is not the member's current generation; rejoin the group")]
@@ -51,10 +51,13 @@ pub enum MemberError {
     #[error("the request has a stale member epoch; retry with the current epoch")]
     StaleEpoch,
     /// The member has to join again.
-    #[error("the group is rebalancing")]
+    #[error("the group is rebalancing; rejoin the group")]
     Rebalancing,
     /// The member shares no protocol with the others.
-    #[error("the member's protocol type or assignors are incompatible with the rest of the group")]
+    #[error(
+        "the member's protocol type or assignors are incompatible with the rest of the group; use the group's protocol \
+         type and an assignor that all members support"
+    )]
     InconsistentProtocol,
     /// The group's state would no longer fit into a log record.
     #[error("the member's metadata or assignment would exceed the group's size limit")]

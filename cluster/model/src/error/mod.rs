@@ -67,7 +67,8 @@ pub enum Error {
     TopicExists(TopicName),
     /// A restore of the topic has not finished; nothing was written.
     #[error(
-        "topic '{0}' is being restored from a backup; if that was interrupted, run `tidegate backup restore` again"
+        "topic '{0}' is being restored from a backup; if the restore was interrupted, run `tidegate backup restore` \
+         again"
     )]
     TopicRestoring(TopicName),
     /// A create-if-missing request found that the topic exists with different settings.
@@ -158,7 +159,10 @@ pub enum Error {
     #[error("the partition has no leader that is ready; retry shortly")]
     LeaderUnavailable,
     /// Fewer replicas are in sync than an acknowledgement needs; nothing was written.
-    #[error("{in_sync} of the partition's replicas are in sync, and acks=all needs {needed} (min.insync.replicas)")]
+    #[error(
+        "{in_sync} of the partition's replicas are in sync, and acks=all needs {needed} (min.insync.replicas); retry \
+         when more replicas are in sync"
+    )]
     NotEnoughReplicas {
         /// The replicas that are in sync.
         in_sync: usize,
@@ -193,7 +197,9 @@ pub enum Error {
     #[error("the node is stopping")]
     Draining,
     /// The append was admitted and has not finished in time; it may still happen.
-    #[error("the write timed out, but may still complete")]
+    #[error(
+        "the write timed out, but may still complete; a retry can create duplicates unless the write is idempotent"
+    )]
     WriteTimeout,
     /// The disk failed or the leader changed during an append or a deletion of records from the log's start. The
     /// operation may or may not have taken effect.

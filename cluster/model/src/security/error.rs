@@ -16,7 +16,7 @@ pub enum CredentialFault {
     /// The credential is unknown or incorrect.
     #[error("the credential is not valid")]
     Invalid,
-    #[error("the credential has expired")]
+    #[error("the credential has expired; authenticate with a new credential")]
     Expired,
     /// The credential was revoked after the connection presented it.
     #[error("the credential was revoked")]

@@ -54,9 +54,9 @@ struct LostRecords {
 }
 
 impl LostRecords {
-    /// Whether the controller no longer relies on these records: it would not elect the replica without comparing logs,
-    /// a later leader has confirmed that the replica has all of that leader's records, or an unclean election has
-    /// accepted a loss.
+    /// Whether the controller no longer relies on these records. This is so in any of three cases: the controller would
+    /// not elect the replica without comparing logs; a later leader has confirmed that the replica has all of that
+    /// leader's records; or an unclean election has accepted a loss.
     ///
     /// The role must have changed since the repair. Until then, the leader or the controller may still act on a log end
     /// offset that the replica reported before the repair.
@@ -75,8 +75,9 @@ pub(super) struct Leader {
     pub(super) first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
-    /// While this is set, the replica resigns if it is elected. It need not survive a restart, because the controller
-    /// compares a restarted replica's log with the other eligible replicas' logs before it elects that replica.
+    /// While this is set, the replica resigns if it is elected. The value need not survive a restart, because the
+    /// controller compares a restarted replica's log with the other eligible replicas' logs before it elects that
+    /// replica.
     lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
 }
@@ -189,7 +190,7 @@ impl Leader {
         self.high_watermark.review(review, !self.queue.is_empty())
     }
 
-    /// Builds the next disk write from the queued appends, until it is full. Appends that need no write, such as
+    /// Builds the next disk write from the queued appends, until the write is full. Appends that need no write, such as
     /// duplicates and rejected appends, are completed. Any remaining appends stay queued for a later write.
     pub(super) fn next_write(&mut self, log: &PartitionLog, context: LeaderContext<'_>) -> WriteBatch {
         self.queue.extend(self.reorder_buffer.take_due(context.instant));
@@ -283,9 +284,9 @@ impl Leader {
         self.acknowledge(append.reply, receipt, write);
     }
 
-    /// Adds a commit or abort marker to the next disk write, if its transaction is still open. The result always names
-    /// the log's last offset, so that the response waits until that offset is replicated. A retry therefore also waits
-    /// for the marker that its first attempt wrote.
+    /// Adds a commit or abort marker to the next disk write, if the marker's transaction is still open. The result
+    /// always names the log's last offset, so that the response waits until that offset is replicated. A retry
+    /// therefore also waits for the marker that its first attempt wrote.
     fn write_marker(
         &self,
         marker: Marker,
@@ -402,7 +403,7 @@ impl Leader {
     }
 
     /// Recomputes the high watermark after the log has changed. Once readers can see the new value, call
-    /// [`Leader::release`] to acknowledge the appends below it.
+    /// [`Leader::release`] to acknowledge the appends below that value.
     pub(super) fn advance(&mut self, log: &PartitionLog) {
         self.lost.take_if(|lost| lost.end <= log.log_end());
         self.high_watermark.set_log_start(log.log_start());

@@ -93,8 +93,8 @@ fn check_condition(
     if state.has_other_open(own_id) { Err(TransactionError::Conflict) } else { Ok(()) }
 }
 
-/// Builds the control batch for a commit or abort marker; `None` unless the transaction is open. It gets the timestamp
-/// of the transaction's last batch, so that it never raises the log's largest timestamp.
+/// Builds the control batch for a commit or abort marker; `None` unless the transaction is open. The control batch gets
+/// the timestamp of the transaction's last batch, so that the marker never raises the log's largest timestamp.
 pub(super) fn marker_batch(marker: Marker, state: &PlannedState<'_>) -> Option<RecordBatch> {
     let open = state.open(marker.producer.id).filter(|open| marker.ends(open.producer, open.first_offset))?;
     Some(RecordBatch::marker(marker.written_as(), marker.outcome, marker.coordinator_epoch, open.max_timestamp))

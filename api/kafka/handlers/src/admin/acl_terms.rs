@@ -16,7 +16,7 @@ const CLUSTER_NAME: &str = "kafka-cluster";
 const ANY_HOST: &str = "*";
 /// Kafka's wildcard code, which matches every value in any field of an ACL filter.
 const ANY: i8 = 1;
-/// The pattern type with which a filter selects all ACLs that apply to its resource name.
+/// A filter with this pattern type selects all ACLs that apply to the resource named in the filter.
 const MATCH: i8 = 2;
 const IDEMPOTENT_WRITE: i8 = 12;
 

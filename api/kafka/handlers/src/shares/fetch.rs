@@ -29,8 +29,8 @@ const CLOSE: i32 = -1;
 const RECORDS_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 const WAIT_MAX: Duration = Duration::from_secs(55);
-/// How long to postpone a dead letter's redelivery when it was handed to a share consumer that does not fetch the
-/// record's original partition, and so cannot receive it.
+/// How long to postpone the redelivery of a dead letter that a share consumer cannot receive. This happens when the
+/// queue hands the record to a consumer that does not fetch the record's original partition.
 const FOREIGN_DELAY_MS: u32 = 1_000;
 
 /// Acknowledgements for a range of offsets: either one type for the whole range, or one type per offset.

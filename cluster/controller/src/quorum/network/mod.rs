@@ -1,7 +1,7 @@
 //! Sends and handles Raft's RPCs between nodes, over [`tidegate_cluster::peer`].
 //!
 //! The store ids of both nodes must match the membership. A node that has lost its store has forgotten its votes, so
-//! other nodes ignore its messages and send it none until it is replaced.
+//! the other nodes neither accept its messages nor send it any until that node is replaced.
 
 use std::fmt;
 use std::future::Future;
@@ -190,7 +190,7 @@ impl MemberClient {
     }
 }
 
-/// Asks a voter for its vote. Returns whether it has granted and stored it.
+/// Asks a voter for its vote. Returns whether the voter has granted and stored the vote.
 pub(super) async fn ask_for_vote(
     voter: &PeerClient,
     vote: Vote<u64>,
@@ -346,8 +346,9 @@ pub(super) async fn answer(
 /// node knows of a later leader.
 ///
 /// # Errors
-/// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Only a majority that has lost
-/// entries elects such a leader. openraft does not expect that, and this node may have the last copy of those entries.
+/// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Such a leader can be elected
+/// only if a majority of the voters has lost entries. openraft does not expect such a loss, and this node may have the
+/// last copy of those entries.
 fn hear_leader(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,

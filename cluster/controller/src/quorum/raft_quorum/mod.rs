@@ -161,7 +161,7 @@ impl RaftQuorum {
         self.network.contacts.is_forked()
     }
 
-    /// Stops following the controller, because its metadata history has diverged from this node's.
+    /// Stops following the controller, because the controller's metadata history has diverged from this node's.
     pub(crate) fn note_fork(&self) {
         self.network.contacts.note_fork();
     }

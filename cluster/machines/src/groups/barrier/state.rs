@@ -101,8 +101,8 @@ pub(crate) struct Barrier {
     pub(crate) phase: Phase,
     pub members: BTreeMap<MemberId, Participant>,
     pub(super) leader: Option<MemberId>,
-    /// Member ids that were returned with `MEMBER_ID_REQUIRED` to clients that have not rejoined yet, each with its
-    /// expiry time.
+    /// The member ids that were returned with `MEMBER_ID_REQUIRED`, each with its expiry time. Their clients have not
+    /// rejoined yet.
     pub(super) offers: BTreeMap<MemberId, Instant>,
     /// When the current rebalance phase times out: members must send their `JoinGroup` or `SyncGroup` by then.
     pub(super) deadline: Option<Instant>,

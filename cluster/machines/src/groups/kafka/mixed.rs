@@ -2,7 +2,7 @@
 //! members do not wait for each other.
 //!
 //! `JoinGroup` reports the partitions that the member owns, `SyncGroup` returns its assignment, and `Heartbeat` tells
-//! it when to rejoin. The member epoch serves as the generation.
+//! the member when to rejoin. The member epoch serves as the generation.
 
 use tidegate_model::error::{Error, MemberError};
 use tidegate_model::security::principal::Principal;

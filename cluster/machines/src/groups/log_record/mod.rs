@@ -41,10 +41,10 @@ const JOIN_ID_TAG: usize = 1_001;
 /// The tag of an empty field in a member's current assignment record. The field is present if the member is not
 /// processing records.
 const IDLE_TAG: usize = 1_010;
-/// The number of the tagged field, in an offset commit record, that stores when the group stopped reading the topic, in
+/// The tag of a field in an offset commit record. The field stores when the group stopped reading the topic, in
 /// milliseconds since the Unix epoch.
 const DROPPED_AT_TAG: usize = 1_011;
-/// The number of the tagged field that lists the topics which a group will read once they are created. Each entry has a
+/// The tag of a list of topics that do not exist yet. The group will read them once they are created. Each entry has a
 /// type (0 for a name, 1 for a pattern), the text, and a timestamp in milliseconds.
 const AWAITED_TAG: usize = 1_012;
 /// The tag of the field that says which request (step) of a transaction wrote an offset. The field is omitted for step

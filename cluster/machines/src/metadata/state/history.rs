@@ -26,7 +26,8 @@ fn age(since: Timestamp, now: Timestamp) -> LeaderEpoch {
 
 impl MetadataState {
     /// A new topic's first leader epoch. It is above the epochs of a deleted topic with the same name, and above those
-    /// of the topic being restored, because Kafka clients ignore metadata with a known topic id and a lower epoch.
+    /// of the topic being restored, because Kafka clients ignore metadata that lowers the epoch for a topic id they
+    /// know.
     pub(super) fn first_epoch(&self, topic: &Topic, is_restored: bool) -> LeaderEpoch {
         let after_deleted = self.image.retired_names.first_epoch(&topic.name);
         if is_restored {

@@ -99,7 +99,7 @@ impl MetadataState {
     }
 
     /// Marks a node's damaged replicas as lost and starts a new leader epoch. The new epoch invalidates the replica's
-    /// earlier fetches, so no leader relies on the offsets that it reported.
+    /// earlier fetches, so no leader relies on the offsets that the replica reported.
     pub(super) fn discard_replicas(
         &mut self,
         node_id: NodeId,

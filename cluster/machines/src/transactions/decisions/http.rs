@@ -11,8 +11,8 @@ use super::{CallBatch, Decision, Transactions, Wakeup};
 use crate::transactions::calls::{Access, Begin, Ended, NamedProducer, Reply, RequestKey, Write, WrittenStep};
 use crate::transactions::state::{ENTRY_BYTES, Holder, PARTITION_BYTES, PARTITIONS_MAX, Phase, Producer, Transaction};
 
-/// Access that skips ownership checks, for the node that reports the result of a transactional write. The client was
-/// already authorized when the write started.
+/// The permissions with which a node reports the result of a transactional write. They skip the ownership checks. The
+/// client was already authorized when the write started.
 const WRITER: Access = Access { caller: None, scope: None, credential: None, reaches_all: true };
 /// The timeout for one request (step) of a multi-request transaction.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);

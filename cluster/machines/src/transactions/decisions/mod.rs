@@ -33,8 +33,8 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a `CompleteCommit` or `CompleteAbort` record is held back, so that it can share a log write with other
 /// records.
 const COMPLETION_DELAY: Duration = Duration::from_secs(1);
-/// The key of a dummy tombstone record. The coordinator writes it to check that it still leads its partition, because
-/// the write fails if it does not.
+/// The key of a dummy tombstone record. The coordinator writes this record to check that it still leads its partition:
+/// the write fails on a node that is no longer the leader.
 const CONFIRMATION_KEY: &str = "__confirmation";
 
 /// The state of one partition of `__transaction_state`.
@@ -388,8 +388,8 @@ impl Transactions {
         self.completions_due = None;
     }
 
-    /// Proves that this node is still the coordinator, by making the pending replies wait for a log write that a
-    /// deposed coordinator cannot complete. For example, a reply that a transaction is unknown needs this proof,
+    /// Proves that this node is still the coordinator, by making the pending replies wait for a log write. A deposed
+    /// coordinator cannot complete that write. For example, a reply that a transaction is unknown needs this proof,
     /// because a newer coordinator may know the transaction.
     fn confirm(&mut self, batch: &mut CallBatch) {
         self.write_completions(batch);

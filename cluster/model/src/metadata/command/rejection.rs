@@ -13,7 +13,10 @@ pub enum CommandRejection {
     #[error("the cluster already exists")]
     ClusterExists,
     /// The cluster has no id yet.
-    #[error("the cluster does not exist yet")]
+    #[error(
+        "the cluster does not exist yet, because its first bootstrap has not finished; check that all nodes in \
+         controller.quorum.voters are running, and retry"
+    )]
     ClusterNotFound,
     /// The cluster already has configs. Only `AlterClusterConfig` changes them.
     #[error("the cluster's configs are already initialized")]
@@ -24,7 +27,9 @@ pub enum CommandRejection {
     #[error("there is no such topic")]
     TopicNotFound,
     /// The number of partitions differs from what the proposer has seen.
-    #[error("the topic was changed concurrently and now has {actual} partitions")]
+    #[error(
+        "the topic was changed concurrently and now has {actual} partitions; retry if you still need more partitions"
+    )]
     PartitionsChanged {
         /// The current number of partitions.
         actual: u32,
@@ -64,7 +69,7 @@ pub enum CommandRejection {
         partitions: usize,
     },
     /// A node does not support the cluster version.
-    #[error("node {node_id} does not support cluster version {version}")]
+    #[error("node {node_id} does not support cluster version {version}; run a compatible release on that node")]
     VersionNotSupported { node_id: NodeId, version: u8 },
     /// The command needs a higher cluster version.
     #[error("this change needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
@@ -83,7 +88,7 @@ pub enum CommandRejection {
     /// A move cannot be cancelled, because too few of the partition's former replicas have all its records.
     #[error(
         "cannot cancel the move: too few of the former replicas of {topic}-{partition} have all its records; \
-         start them, and wait until they are in sync"
+         start the nodes of those replicas, and wait until the replicas are in sync"
     )]
     CancelLosesRecords { topic: TopicName, partition: PartitionIndex },
     /// The limit on groups with their own configs has been reached.
@@ -105,7 +110,10 @@ pub enum CommandRejection {
     )]
     TooManyQueuePartitions,
     /// The dead-letter topic of a queue would be compacted.
-    #[error("a queue's dead-letter topic cannot be compacted, because compaction would delete dead letters")]
+    #[error(
+        "a queue's dead-letter topic cannot be compacted, because compaction would delete dead letters; use \
+         cleanup.policy=delete for the dead-letter topic"
+    )]
     CompactedDeadLetters,
     /// Too many audit events are waiting in the metadata to be written to the audit topic.
     #[error("the audit outbox is full: too many events are waiting to be written to the audit topic")]
