@@ -8,7 +8,7 @@ use super::{ScanError, Scanner, check, line_and_column};
 /// The deepest nesting of a [`Value`] that `serde_json` reads.
 const DEPTH_MAX: usize = 127;
 
-/// Panics unless both accept `text` with the same result, or both refuse it.
+/// Panics unless the scanner and `serde_json` both accept `text` with the same result, or both refuse it.
 pub(super) fn compare(text: &str) {
     let raw = from_str::<&RawValue>(text).ok().map(RawValue::get);
     assert_eq!(whole(text, usize::MAX, Scanner::value), raw, "the text of {text:?}");

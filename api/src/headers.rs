@@ -15,9 +15,9 @@ pub(crate) const POLLED_BATCHES: &str = "application/vnd.tidegate.polled-batches
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 /// In a request, the producer's epoch. In a `producer-fenced` response, the current epoch.
 pub(crate) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
-/// The header of a `sequence-gap` error that gives the producer sequence that the partition expects.
+/// In a `sequence-gap` error, the producer sequence that the partition expects.
 pub(crate) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("producer-expected-seq");
-/// The header of a `sequence-gap` error that gives the producer sequence that the client sent.
+/// In a `sequence-gap` error, the producer sequence that the client sent.
 pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
 
 /// Whether `headers` contains any of `names`. Each lookup hashes a name, so a single scan is cheaper for headers that

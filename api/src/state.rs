@@ -28,8 +28,8 @@ pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats, &[QueueOvervi
 pub struct AuthConfig {
     /// The name of the cookie that holds a token.
     pub cookie_name: String,
-    /// Other sites whose pages may use the credentials that browsers add by themselves: the cookie, `Basic` and
-    /// certificates.
+    /// Other sites whose pages may use the credentials that a browser sends automatically: the cookie, `Basic`
+    /// authentication and client certificates.
     pub cookie_origins: Vec<String>,
     /// The proxies that are trusted to report their client's address.
     pub trusted_proxies: TrustedProxies,
@@ -49,7 +49,7 @@ pub struct ApiConfig {
     pub cors_origins: Vec<String>,
     /// The addresses (`host:port`) that clients are told to use.
     pub own_hosts: Vec<String>,
-    /// The addresses of the node's other listeners, which are forbidden as a queue's push endpoint.
+    /// The addresses of the node's other listeners. A queue may not use any of them as its push endpoint.
     pub other_listeners: Vec<String>,
     /// Additional accepted `Host` names: `log.example.com`, `*.example.com` for all its subdomains, or `*` for any
     /// name.
@@ -57,7 +57,8 @@ pub struct ApiConfig {
     /// Whether the listener is on loopback. Then names of private networks are not accepted as `Host`.
     pub loopback: bool,
     /// Whether clients reach the node on loopback although it listens elsewhere, as in a container whose port is
-    /// published on 127.0.0.1. `Host` names without a dot are then accepted, because only private networks have them.
+    /// published on 127.0.0.1. `Host` names without a dot are then accepted, because such names exist only in private
+    /// networks.
     pub published_on_loopback: bool,
     /// The TLS of the listener; if `None`, it speaks plain HTTP.
     pub tls: Option<Tls>,

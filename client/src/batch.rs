@@ -110,7 +110,7 @@ mod tests {
         }
     }
 
-    /// The error for an invalid record has its index.
+    /// The error for an invalid record contains the record's index.
     #[test]
     fn invalid_records() {
         assert!(encode(&[], Codec::None).is_err());

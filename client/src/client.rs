@@ -61,7 +61,7 @@ pub struct Endpoint {
 }
 
 impl ClientBuilder {
-    /// Adds another server of the same cluster. It is used if the others cannot be reached.
+    /// Adds another server of the same cluster. The client uses this server if the others cannot be reached.
     #[must_use]
     pub fn server(mut self, address: &str) -> Self {
         self.servers.push(address.to_owned());

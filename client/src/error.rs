@@ -63,8 +63,8 @@ impl Problem {
     /// The error code that the client assigns to an error response without an `application/problem+json` body.
     pub(crate) const FOREIGN: &str = "foreign-response";
 
-    /// Builds a `Problem` for an error response without an `application/problem+json` body, which probably comes from a
-    /// proxy. `location` is the target URL if the response is a redirect.
+    /// Builds a `Problem` for an error response without an `application/problem+json` body. Such a response probably
+    /// comes from a proxy. `location` is the target URL if the response is a redirect.
     pub(crate) fn foreign(status: u16, location: Option<&str>) -> Self {
         Self {
             status: Some(status),

@@ -300,8 +300,8 @@ fn records_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
     fetch.on(call).query_if("max_records", fetch.max_records).bounded(bound)
 }
 
-/// Builds a request that finds the offset at which a partition's last `records` records begin. The client cannot
-/// subtract from the end offset, because not every offset holds a record.
+/// Builds a request to find where a partition's last `records` records begin. The client cannot simply subtract
+/// `records` from the end offset, because not every offset holds a record.
 pub(crate) fn tail_call(topic: &str, partition: u32, records: u64) -> Call {
     let from = StartPosition::Tail(records.min(Offset::MAX.get()));
     records_call(topic, partition, &Fetch { from, max_records: Some(1), max_bytes: Some(1), ..Fetch::default() })
@@ -418,7 +418,8 @@ impl Client {
     }
 
     /// Returns the offsets that hold the last `records` records of a partition. The range ends at the last stable
-    /// offset. Markers and aborted records make it longer than `records`.
+    /// offset. It can span more than `records` offsets, because transaction markers and aborted records also occupy
+    /// offsets.
     ///
     /// # Errors
     /// Same as [`Client::fetch`].
@@ -497,7 +498,7 @@ mod tests {
         assert_eq!([7, 100, 101].map(|next| unknown(next).contradiction(Some(5)).is_none()), [false, true, false]);
     }
 
-    /// A response is accepted only if it has complete batches in order that end at the next offset.
+    /// A response is accepted only if its batches are complete, are in order, and end at the next offset.
     #[test]
     fn inconsistent_responses() {
         let two = || [batch(5, 3), batch(8, 2)].concat();

@@ -84,11 +84,11 @@ impl Client {
 }
 
 impl Follower {
-    /// Waits for the next records. If the call fails or is cancelled, the next one opens a new socket and misses
+    /// Waits for the next records. If the call fails or is cancelled, the next call opens a new socket and misses
     /// nothing.
     ///
-    /// With a token source, the follower replaces the socket's token before it expires. If the token has expired or was
-    /// revoked, the follower opens a socket with a new one.
+    /// With a token source, the follower replaces the socket's token before the token expires. If the token has expired
+    /// or was revoked, the follower reconnects with a new token.
     ///
     /// # Errors
     /// The common request errors; [`Error::is_transient`] says whether to call again. Fails with `topic-not-found`

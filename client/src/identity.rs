@@ -86,8 +86,8 @@ fn check(response: &HttpResponse, producer_id: i64, epoch: i64) -> Result<(), Er
     }
 }
 
-/// Replaces the error from a server that does not support idempotent producers with a clearer one. `instead` tells the
-/// user what to do.
+/// If the server does not support idempotent producers, replaces its error with a clearer one. `instead` tells the user
+/// what to do.
 fn explain_unsupported(error: Error, instead: &str) -> Error {
     match error {
         Error::Problem(problem) if matches!(problem.status, Some(404 | 405)) => Error::Problem(Box::new(Problem {

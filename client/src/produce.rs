@@ -263,7 +263,8 @@ impl Client {
     }
 
     /// Writes records to one partition, but only if the log has reached `expected_offset` and has no record at or after
-    /// it. Transaction markers and aborted records also occupy offsets, so the first record can get a higher offset.
+    /// that offset. Transaction markers and aborted records also occupy offsets, so the first record can get a higher
+    /// offset.
     ///
     /// # Errors
     /// Fails with `offset-mismatch`, which includes `records_end`, if the condition is not met. This also happens on a
@@ -283,7 +284,7 @@ impl Client {
         Produced::read(&self.send(&options.on(call)).await?, options.acks, records.len())
     }
 
-    /// Writes a stream of records. The server writes it in parts as it arrives.
+    /// Writes a stream of records. The server writes the records in parts as they arrive.
     ///
     /// # Errors
     /// A problem's `extras` contain `committed_records`, the number of written records, and `line`, where the server

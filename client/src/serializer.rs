@@ -186,8 +186,8 @@ impl<K, V> TypedConsumer<K, V> {
     /// Returns the next records, like [`Consumer::next`].
     ///
     /// # Errors
-    /// [`Error::Input`] with the offset of a record that cannot be converted. The position is then after its batch;
-    /// [`Consumer::seek`] can go back. Errors of [`Consumer::next`].
+    /// [`Error::Input`] with the offset of a record that cannot be converted. The consumer has then moved past that
+    /// record's batch; use [`Consumer::seek`] to go back. The errors of [`Consumer::next`] also apply.
     pub async fn next<A, B>(&mut self) -> Result<Option<Vec<TypedRecord<A, B>>>, ConsumerError>
     where
         K: Deserializer<A>,

@@ -8,8 +8,8 @@ use tidegate_api::tls::{Pem, Tls, TlsPurpose, TlsReplacer, TlsSettings};
 use crate::config::TlsFiles;
 use crate::start::{StartError, off_runtime};
 
-/// Loads a listener's TLS files, if any are configured. A task reloads them when they change, until the result and its
-/// clones are dropped.
+/// Loads a listener's TLS files, if any are configured. A task reloads them when they change, until the returned value
+/// and its clones are dropped.
 pub(crate) async fn watch(files: Option<&TlsFiles>) -> Result<Option<Tls>, StartError> {
     let Some(files) = files else { return Ok(None) };
     let pem = read(files).await.map_err(StartError::Tls)?;

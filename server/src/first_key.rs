@@ -16,8 +16,8 @@ use crate::config::Config;
 use crate::start::{StartError, off_runtime};
 
 const FILE: &str = "admin.token";
-/// The maximum number of attempts to store the administrator's API key in the metadata. After a quorum error the
-/// outcome is unknown, but proposing the same key again is safe.
+/// The maximum number of attempts to store the administrator's API key in the metadata. After a quorum error it is
+/// unknown whether the key was stored, but proposing the same key again is safe.
 const ATTEMPTS_MAX: usize = 5;
 
 /// The path of `admin.token`, the file with the administrator's generated API key.

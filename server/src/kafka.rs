@@ -24,7 +24,8 @@ impl KafkaPort {
         self.listener.local_addr().ok()
     }
 
-    /// Binds the Kafka listener. Returns `None` if the node has none, or if it uses the default port and that is taken.
+    /// Binds the Kafka listener. Returns `None` if the node has none, or if the listener has the default port and that
+    /// port is already in use.
     pub(crate) async fn bind(config: Option<&KafkaListener>) -> Result<Option<Self>, StartError> {
         let Some(KafkaListener { address, advertised, is_default }) = config else { return Ok(None) };
         let refuse = |source| StartError::Listen { address: address.clone(), source };

@@ -137,7 +137,7 @@ impl Membership {
     }
 
     /// Starts serving replication requests from followers. In a new cluster, then waits for the other initial voters to
-    /// register, because a topic created before that would get fewer replicas.
+    /// register, because a topic created before they register would get fewer replicas.
     pub(crate) async fn serve_partitions(&self, broker: &Broker) {
         let Some(peers) = &self.peers else { return };
         peers.service.set_broker(broker);

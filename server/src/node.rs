@@ -318,8 +318,8 @@ impl Parts {
         }
     }
 
-    /// Warns about each cluster config whose value differs from this node's configuration. The node's values apply only
-    /// to a new cluster.
+    /// Warns about each cluster config that has one value in the cluster and another in this node's configuration. The
+    /// node's values apply only to a new cluster.
     fn warn_of_other_defaults(&self, broker: &Broker) {
         let agreed = broker.metadata().image.config.clone().unwrap_or_default();
         for setting in &self.config.cluster {
@@ -418,7 +418,7 @@ fn client_address(config: &Config, bound: SocketAddr) -> String {
 }
 
 /// The HTTP address to register in the cluster metadata. With TLS it begins with `https://`, because clients that use
-/// TLS connect directly only to nodes that advertise it.
+/// TLS connect directly only to nodes that advertise such an address.
 fn registered_address(config: &Config, bound: SocketAddr) -> String {
     let address = client_address(config, bound);
     if config.tls.client.is_some() { format!("https://{address}") } else { address }

@@ -34,7 +34,7 @@ pub(crate) fn raise() -> Option<u64> {
 ///
 /// Some descriptors are reserved for the node itself. Of the others, up to a sixteenth is for files that responses read
 /// from, and another sixteenth for webhook connections. Client connections and partitions get half of the rest each. If
-/// one of the two has a lower limit, the other can use the difference.
+/// the limit for one of the two is less than its half, the other can use the difference.
 pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {

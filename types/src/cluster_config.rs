@@ -340,7 +340,7 @@ pub struct ControllerConfig {
     pub heartbeat_interval: Duration,
     /// The time without a heartbeat after which the controller fences a node (`broker.session.timeout.ms`).
     pub session_timeout: Duration,
-    /// The time without a heartbeat to the controller after which a non-voting node is no longer sent metadata
+    /// A non-voting node stops receiving metadata if it sends no heartbeat to the controller for this long
     /// (`controller.learner.timeout.ms`).
     pub learner_timeout: Duration,
     /// The desired number of voters in the metadata quorum (`controller.quorum.size`).

@@ -43,7 +43,7 @@ pub enum CompressionError {
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
-/// The flag of an LZ4 frame whose blocks can be decompressed each by itself.
+/// The flag in an LZ4 frame that says that each block can be decompressed independently.
 const LZ4_INDEPENDENT_BLOCKS: u8 = 1 << 5;
 
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];

@@ -48,7 +48,7 @@ pub fn check(name: &str, value: &str) -> Result<(), String> {
 /// The parsed values of a consumer group's configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// The time without a heartbeat to the group coordinator after which a member is removed from its consumer group
+    /// A member is removed from its consumer group if it sends no heartbeat to the group coordinator for this long
     /// (`consumer.session.timeout.ms`).
     pub session_timeout: Duration,
     /// `consumer.heartbeat.interval.ms`, but at most a third of the session timeout.

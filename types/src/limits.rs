@@ -4,8 +4,8 @@
 /// Maximum length of a topic name, chosen so that `name-partition` and Kafka's suffix `.<32 hex>-delete` fit into a
 /// file name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
-/// Maximum number of named producers to which the cluster has assigned a producer id. It is limited because each takes
-/// an entry in the cluster metadata.
+/// Maximum number of named producers that have a producer id assigned by the cluster. The number is limited because
+/// each takes an entry in the cluster metadata.
 pub const BOUND_PRODUCERS_MAX: usize = 10_000;
 /// Maximum length of a producer name or an `Idempotency-Key`.
 pub const PRODUCER_NAME_BYTES_MAX: usize = 128;
@@ -75,9 +75,9 @@ pub struct Limits {
     pub partitions: usize,
     /// Maximum number of older (sealed) segment files that fetch responses may keep open while they are sent.
     pub response_files: usize,
-    /// Maximum number of outgoing connections to the HTTP endpoints to which queues push records.
+    /// Maximum number of outgoing connections that queues use to push records to HTTP endpoints.
     pub push_connections: usize,
-    /// The bytes that the node's followers may have received from their leaders and not yet written.
+    /// Maximum number of bytes that the node's followers have received from their leaders but not yet written.
     pub replication_bytes: usize,
 }
 

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 /// The bit that marks producer ids assigned by a transaction coordinator.
 pub const TRANSACTIONAL_IDS: i64 = 1 << 60;
-/// The bit that marks producer ids that are hashes of a producer name chosen by the client.
+/// The bit that is set in a producer id if the id is a hash of a producer name chosen by the client.
 pub const NAMED_IDS: i64 = 1 << 61;
-/// The bit that marks producer ids that are hashes of an `Idempotency-Key`. Each such id belongs to one request, or to
-/// one separately written part of a streamed request.
+/// The bit that is set in a producer id if the id is a hash of an `Idempotency-Key`. Each such id belongs to one
+/// request, or to one separately written part of a streamed request.
 pub const IDEMPOTENCY_KEY_IDS: i64 = 1 << 62;
 /// The number of low bits in a cluster-assigned producer id that serve as a signature. They hold a hash of the id's
 /// serial number, keyed with the cluster's secret. This keeps clients from guessing each other's ids, and reveals ids
@@ -34,7 +34,7 @@ pub const fn number_of(id: i64) -> i64 {
 
 /// The largest producer epoch that a batch header can hold. After it, a producer needs a new id.
 pub const EPOCH_MAX: i16 = i16::MAX;
-/// The first epoch that the cluster assigns to a producer that identifies itself by name. Such a producer may instead
+/// The first epoch that the cluster assigns when a producer identifies itself by name. Such a producer may instead
 /// choose its own epochs. Those must be below this value, so they never collide with assigned ones.
 pub const FIRST_ASSIGNED_EPOCH: i64 = 1 << 15;
 

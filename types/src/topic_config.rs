@@ -180,8 +180,8 @@ pub(crate) const fn define(
 /// The largest `long`, which means "never" in Kafka.
 const NEVER: &str = "9223372036854775807";
 
-/// The name of the config that says whether HTTP readers receive a value as JSON, text or bytes if its producer did not
-/// specify that.
+/// The name of the config for the default encoding of record values: JSON, text or bytes. HTTP readers receive a value
+/// in this encoding if the value's producer did not specify one.
 pub const VALUE_ENCODING: &str = "value.encoding";
 /// The name of the config that limits how long queues can keep records past their retention.
 pub const QUEUE_HOLD: &str = "queue.hold.ms";

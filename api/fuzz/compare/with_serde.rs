@@ -1,7 +1,8 @@
 //! A parser for produce requests built on `serde_json`, as a baseline for the JSON scanner. It borrows strings and
 //! values, and collects no list of records.
 //!
-//! It has no JSON pointers in its errors, no lenient mode, and does not decode base64. The measured bodies need none.
+//! It has no JSON pointers in its errors, no lenient mode, and does not decode base64. The bodies in the benchmark need
+//! none of these features.
 
 use std::borrow::Cow;
 use std::hint::black_box;

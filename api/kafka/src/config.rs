@@ -20,7 +20,7 @@ pub type Dispatch = for<'c> fn(&'c Context, &Request) -> Result<BoxFuture<'c, Re
 pub struct KafkaConfig {
     /// The handlers of all requests but Produce, Fetch and the login.
     pub dispatch: Dispatch,
-    /// The handle through which requests run if the node requires no credentials and the client has not logged in.
+    /// The handle that runs the requests of a client that has not logged in, if the node requires no credentials.
     pub gateway: Gateway,
     /// Whether a client has to log in, or have a certificate.
     pub requires_credentials: bool,

@@ -44,7 +44,8 @@ pub struct Context {
 }
 
 impl Context {
-    /// Runs an administrative change and records it in the audit topic, unless it failed without changing anything.
+    /// Runs an administrative operation and records it in the audit topic. An operation that fails without changing
+    /// anything is not recorded.
     pub async fn audited<T, F: Future<Output = Result<T, Error>>>(
         &self,
         operation: &'static str,

@@ -9,7 +9,8 @@ use tidegate_cluster::{Error, MemberError};
 use tidegate_model::security::{AccessError, ResourceType};
 use tidegate_types::ErrorCode as Own;
 
-/// Maximum size of an error message, which can echo a name from the request and must fit into a protocol string.
+/// Maximum size of an error message. A message can quote a long name from the request, but must fit into a protocol
+/// string.
 const MESSAGE_BYTES_MAX: usize = 1_000;
 
 /// Returns Kafka's error code for a failed operation on a topic, a partition or the cluster.

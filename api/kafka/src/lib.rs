@@ -1,6 +1,6 @@
 //! The front end for Kafka's protocol. It maps requests onto the [`Gateway`](tidegate_cluster::Gateway).
 //!
-//! This crate has the connections, Produce and Fetch. The other requests are in `tidegate-kafka-handlers`.
+//! This crate handles connections, Produce and Fetch. The other requests are handled in `tidegate-kafka-handlers`.
 //!
 //! The modules are layers. `docs/ARCHITECTURE.md` lists them in their order.
 

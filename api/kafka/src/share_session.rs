@@ -1,4 +1,5 @@
-//! The share session of a connection: the partitions that its consumer fetches, and the records that it holds.
+//! The share session of a connection: the partitions that the consumer fetches, and the records that the consumer has
+//! acquired.
 //!
 //! Kafka's clients acknowledge by offsets, but the underlying queue requires the receipt that it issued with each
 //! delivery. The session therefore maps offset ranges to receipts.

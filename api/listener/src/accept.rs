@@ -28,7 +28,7 @@ const BACKLOG: u32 = 4_096;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 /// Interval between TCP keep-alive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// Unanswered keep-alive probes after which the connection is closed, two minutes after its last byte.
+/// A connection is closed after this many unanswered keep-alive probes, which is two minutes after its last byte.
 const KEEPALIVE_PROBES: u32 = 4;
 /// How long to pause accepting connections when the process runs out of file handles. The pause ends early if a
 /// connection closes.
@@ -39,7 +39,7 @@ const REFUSING_MAX: usize = 32;
 const REFUSAL_WAIT: Duration = Duration::from_secs(1);
 const REFUSAL_READ_BYTES: usize = 16 << 10;
 
-/// Chooses the response to a connection that exceeds the connection limit, based on the first bytes that it sends.
+/// Chooses the response to a connection that exceeds the connection limit, based on the first bytes from the client.
 pub type Refusal = fn(&[u8]) -> &'static [u8];
 
 /// Binds a TCP listener with a large accept backlog.

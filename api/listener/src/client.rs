@@ -24,7 +24,7 @@ pub struct Client {
     pub is_tls: bool,
     /// The subject of the client's verified certificate.
     pub subject: Option<String>,
-    /// When the client's certificate expires. A connection can outlive it.
+    /// When the client's certificate expires. A connection can stay open past this time.
     pub certificate_end: Option<Timestamp>,
     last: Arc<Mutex<Option<LastCredential>>>,
 }
@@ -64,14 +64,14 @@ impl Client {
         Ok(Self { address, is_tls: stream.is_tls(), subject, certificate_end, last: Arc::default() })
     }
 
-    /// The client at `address`, whose request a proxy forwarded over this connection.
+    /// Describes the client at `address`, when a proxy has forwarded that client's request over this connection.
     pub fn forwarded_for(&self, address: IpAddr) -> Self {
         Self { address, ..self.clone() }
     }
 
     /// Returns the cached authentication result if `key` is this connection's last verified credential and came from
-    /// the same address. The comparison takes constant time, because a proxy sends many clients' credentials on one
-    /// connection.
+    /// the same address. A proxy sends many clients' credentials on one connection, so the comparison takes constant
+    /// time to keep one client from learning another's credential.
     #[inline]
     pub fn recall(&self, key: CredentialKey<'_>, now: Instant) -> Option<Gateway> {
         let last = self.last.lock();

@@ -54,7 +54,8 @@ impl RefusalLog {
 mod tests {
     use super::*;
 
-    /// Repeated lines and floods are left out until the period is over, and the last line says so.
+    /// Repeated lines and floods are left out until the period is over, and the last logged line says that warnings are
+    /// being left out.
     #[test]
     fn lines_are_limited() {
         let log = RefusalLog::default();

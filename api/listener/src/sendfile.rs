@@ -39,7 +39,8 @@ impl FileSender {
         Self { counter, cached_at: None, loading: None, sent_bytes: None }
     }
 
-    /// Sends bytes of `range`, and returns their number. Later calls must pass the rest of the range until it is sent.
+    /// Sends the start of `range`, and returns the number of bytes sent. Later calls must pass the remainder, until the
+    /// whole range is sent.
     pub fn poll_send(
         &mut self,
         stream: &TcpStream,

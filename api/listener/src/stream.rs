@@ -21,7 +21,7 @@ pub enum Stream {
 
 impl Stream {
     /// Does the handshake if the listener has TLS. Returns `None` if the other side closes the connection before the
-    /// handshake, as health checks do. The caller limits the time.
+    /// handshake, as health checks do. The caller must apply a timeout.
     ///
     /// # Errors
     /// The handshake fails, or the other side does not speak TLS. In the second case the other side is sent the bytes
@@ -42,7 +42,8 @@ impl Stream {
         tls::subject_of(stream.get_ref().1.peer_certificates()?.first()?)
     }
 
-    /// The socket, for its options and addresses. Bytes that are written to it are not encrypted.
+    /// Returns the underlying socket, to access its options and addresses. Bytes written directly to it are not
+    /// encrypted.
     #[inline]
     pub fn tcp(&self) -> &TcpStream {
         match self {

@@ -9,8 +9,8 @@ use tidegate_types::{ErrorCode, json_pointer};
 
 use crate::error::ApiError;
 
-/// The maximum body size of an audited request. It is low because parsed JSON takes up to 100 times the size of its
-/// text. Requests that need a cluster permission are limited by `OPERATOR_BODY_BYTES_MAX` instead.
+/// The maximum body size of an audited request. The limit is low because parsed JSON takes up to 100 times as much
+/// memory as its text. Requests that need a cluster permission are limited by `OPERATOR_BODY_BYTES_MAX` instead.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const OPERATOR_BODY_BYTES_MAX: usize = 2 << 20;
 

@@ -12,7 +12,7 @@ use tidegate_model::security::CredentialFault;
 const BEARER_PROTOCOL: &str = "bearer.";
 const TICKET_PARAMETER: &str = "ticket=";
 
-/// A credential as a request carries it. It has no `Debug`, so that it cannot reach a log.
+/// A credential as a request carries it. The type does not implement `Debug`, so that no credential can be logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[expect(missing_debug_implementations, reason = "it must not reach a log")]
 pub enum HttpCredential<'r> {
@@ -64,7 +64,7 @@ impl<'r> HttpCredential<'r> {
     }
 }
 
-/// The value of a cookie, unless it is empty. Other cookies may have any bytes.
+/// The value of the named cookie, unless it is empty. The request's other cookies may contain arbitrary bytes.
 pub fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     let mut pairs = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
     let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
@@ -110,7 +110,7 @@ mod tests {
             .unwrap()
     }
 
-    /// An explicit credential takes precedence over credentials that a browser adds, even if it is invalid.
+    /// An explicit credential, even an invalid one, takes precedence over credentials that a browser adds.
     #[test]
     fn credentials_have_an_order() {
         let cookie = ("cookie", "as=0; a=1; s=c");

@@ -1,5 +1,5 @@
-//! Charges request and response bodies to the caller's quotas. A stream that exceeds its quota is throttled, because
-//! there is no further request that could be rejected.
+//! Charges request and response bodies to the caller's quotas. A stream that exceeds its quota is slowed down, because
+//! a stream is one long request, and there is no next request to reject.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -14,8 +14,8 @@ use tokio::time::{Sleep, sleep};
 
 use super::revocation::PermissionsWatch;
 
-/// A request body up to this size is charged to the quota by its declared length, which is cheaper than counting it as
-/// it arrives.
+/// A request body up to this size is charged to the quota by its declared length, which is cheaper than counting the
+/// bytes as they arrive.
 const SMALL_BYTES_MAX: u64 = 16 << 10;
 
 /// The delay that throttles a stream after it has exceeded a quota.

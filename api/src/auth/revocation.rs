@@ -21,7 +21,7 @@ struct Checked {
 
 impl PermissionsWatch {
     /// Returns whether the caller's permissions need to be checked, because they have never been checked or may have
-    /// changed since. Also arranges for the task to be woken when they next change.
+    /// changed since. Also arranges for the task to be woken when the permissions next change.
     pub(crate) fn is_due(&mut self, caller: &Gateway, context: &mut Context<'_>) -> bool {
         // The wake-up arrives some time after the change. Comparing revisions ensures that no record produced after the
         // change is sent in the meantime.

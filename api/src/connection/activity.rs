@@ -6,7 +6,7 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(super) struct Activity {
-    /// The number of socket reads and writes so far. The connection is idle if this stops changing.
+    /// The number of socket reads and writes so far. The connection is idle if this number stops changing.
     transfers: AtomicU64,
     phase: AtomicU8,
     /// Whether the current request's body may pause indefinitely.
@@ -39,7 +39,8 @@ impl Activity {
         self.transfers.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Waits until the connection had no traffic for the idle timeout. It may take up to twice as long to notice.
+    /// Waits until the connection has had no traffic for the idle timeout. Detecting this can take up to twice the
+    /// timeout.
     pub(super) async fn idle(&self) {
         let mut before = self.transfers.load(Ordering::Relaxed);
         loop {

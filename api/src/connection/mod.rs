@@ -71,7 +71,7 @@ const BUFFER_BYTES_MORE: usize = 8 << 10;
 /// reserves memory for all of them.
 const HEADERS_MAX: usize = 256;
 
-/// The response to a connection beyond the connection limit. It belongs to no request, so it has no request id.
+/// The response to a connection beyond the connection limit. It is not a reply to any request, so it has no request id.
 const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\ncontent-type: application/problem+json\r\n\
 content-length: 213\r\n\r\n{\"type\":\"https://tidegate.dev/problems/overloaded\",\"title\":\"Overloaded\",\"status\":503,\
 \"detail\":\"the node has no room for another connection\",\"code\":\"overloaded\",\"retryable\":true,\"side_effects\":\"none\",\"instance\":\"\"}";

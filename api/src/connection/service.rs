@@ -1,7 +1,8 @@
 //! The service that hyper calls for each request on a connection.
 //!
-//! This is the outermost service, so only hyper sees its responses. That makes it the only place where a body of stored
-//! batches can be replaced by [placeholders](super::placeholders), provided that no layer has changed or read the body.
+//! This is the outermost service, so only hyper sees its responses. It is therefore the only place where a body of
+//! stored batches can be replaced by [placeholders](super::placeholders), provided that no layer has changed or read
+//! the body.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;

@@ -21,15 +21,15 @@ use super::placeholders::{Next, SendfileQueue};
 /// After its last response, a connection is closed once the client has been silent for this long. Closing while the
 /// client is still sending would reset the connection, and the client could lose the response.
 const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
-/// How long bytes are read from a client that does not stop sending after the last response.
+/// After the last response, how long the node keeps reading from a client that does not stop sending.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
 /// Slices up to this total size are copied into one buffer before they are sent. The copy is cheaper than `writev`,
 /// which goes through the kernel's file layer.
 const JOINED_BYTES_MAX: usize = 512;
 
-/// The maximum unsent bytes that the kernel buffers for an upgraded connection. Without this limit, a blocked write
-/// resumes only after megabytes have been sent, and a slow client appears to be stalled.
+/// The maximum number of unsent bytes in the kernel's buffer for an upgraded connection. Without this limit, a blocked
+/// write resumes only after megabytes have been sent, and a slow client appears to be stalled.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 

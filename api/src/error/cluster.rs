@@ -197,7 +197,7 @@ mod tests {
         );
     }
 
-    /// Clients do not see paths and messages of the operating system.
+    /// Clients see neither file paths nor error messages from the operating system.
     #[test]
     fn internal_details_stay_in_the_log() {
         let problem = ApiError::from(Error::Internal("/secret/path".into()));

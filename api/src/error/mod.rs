@@ -1,6 +1,7 @@
 //! Error responses. Every failed request returns a problem, which is a JSON error body as defined by RFC 9457.
 //!
-//! Handlers return an [`ApiError`]. The middleware writes the body, because it includes the request's id and path.
+//! Handlers return an [`ApiError`]. The middleware writes the body, because the body includes the request's id and
+//! path.
 
 mod cluster;
 mod kafka_rest;
@@ -191,8 +192,8 @@ impl ApiError {
         &self.0.extras
     }
 
-    /// The error's HTTP status. 503 promises that nothing was changed, so it becomes 504 if the request may have had an
-    /// effect.
+    /// The error's HTTP status. 503 promises that nothing was changed, so 504 is returned instead if the request may
+    /// have had an effect.
     pub fn status(&self) -> StatusCode {
         match status_of(self.code()) {
             StatusCode::SERVICE_UNAVAILABLE if self.side_effects() == SideEffects::Possible => {

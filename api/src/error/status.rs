@@ -5,9 +5,9 @@ use tidegate_types::{ErrorCode, ErrorCode as E};
 
 /// The HTTP status of an error code.
 ///
-/// 503 is used only if nothing was changed, because many clients and proxies retry it automatically. 504 means that
-/// something may have been changed. That includes a metadata quorum that did not respond, because the quorum may still
-/// apply the change.
+/// 503 is used only if nothing was changed, because many clients and proxies automatically retry a request after a 503.
+/// 504 means that something may have been changed. 504 is also used if the metadata quorum did not respond, because the
+/// quorum may still apply the change.
 #[rustfmt::skip] // A table.
 pub const fn status_of(code: ErrorCode) -> StatusCode {
     match code {

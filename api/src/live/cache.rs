@@ -24,7 +24,7 @@ const READ_BYTES: usize = 128 << 10;
 /// The maximum age of a cache entry. Older entries are reloaded, because compaction may have removed their records.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// A cache entry, which the first reader fills with encoded records, or with `None` if they were already deleted.
+/// A cache entry. The first reader fills it with encoded records, or with `None` if the records were already deleted.
 type Slot = Arc<OnceCell<Option<Arc<Chunk>>>>;
 
 /// A node's cache of encoded records, so that subscribers to the same partition do not each encode them again.
@@ -71,7 +71,8 @@ pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) ->
 }
 
 impl LiveCache {
-    /// Returns the per-partition cache through which a reader gets encoded records. Only unfiltered readers share one.
+    /// Returns the per-partition cache through which a reader gets encoded records. Only readers without a filter share
+    /// such a cache.
     pub(super) fn source(self: &Arc<Self>, log: LogHandle, selection: Selection) -> Arc<Source> {
         let key = (log.version(), selection.format);
         let is_shared = selection.filter.is_none() && selection.only.is_none();

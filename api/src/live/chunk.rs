@@ -1,6 +1,6 @@
 //! A chunk is a range of one partition's records, already encoded for clients. A frame can copy any consecutive records
-//! from it, so readers at different positions and with different credit share the work of reading, checking and
-//! encoding.
+//! from a chunk, so even readers with different positions and flow control credit share the work of reading, checking
+//! and encoding.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub(super) struct Entry {
 /// The records in one offset range of a partition, filtered and encoded so that they can be copied into client frames.
 #[derive(Debug)]
 pub(super) struct Chunk {
-    /// The offset after the last one that this chunk covers.
+    /// The first offset after this chunk's range.
     pub(super) next: Offset,
     pub(super) made: Instant,
     pub(super) entries: Vec<Entry>,

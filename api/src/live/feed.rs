@@ -125,7 +125,8 @@ impl Feed {
         Ok(feed)
     }
 
-    /// Reserves memory for the subscription's partitions, and space in each frame for the cursor with their offsets.
+    /// Reserves memory for the subscription's partitions. Also reserves space in each frame for the cursor, which holds
+    /// the partitions' offsets.
     fn make_room(&mut self) -> Result<(), ApiError> {
         let revoked = if let Origin::Group(member) = &self.origin { member.revoked.as_slice() } else { &[] };
         let topics: Vec<_> = self.reader.positions().chain(revoked.iter().copied()).map(|at| at.topic).collect();
@@ -146,7 +147,7 @@ impl Feed {
     /// Moves the subscription to another position in the same partitions. `to.offsets` moves only the listed ones.
     ///
     /// # Errors
-    /// As [`LiveStart::resolve`]; 422 for a member of a group. The subscription is then as before.
+    /// As [`LiveStart::resolve`]; 422 for a member of a group. After an error, the subscription is unchanged.
     pub(crate) async fn seek(&mut self, to: LiveStart) -> Result<(), ApiError> {
         let Origin::Topic { name, id, .. } = &self.origin else {
             return Err(ApiError::invalid(

@@ -1,8 +1,8 @@
 //! Consumer group membership for a WebSocket client. The node sends heartbeats on the client's behalf, using the same
 //! operations and cursors as an HTTP client.
 //!
-//! Heartbeats never commit offsets or confirm a revocation. Only the client's `ack` does, because until then the client
-//! may still be processing records from a revoked partition.
+//! Heartbeats never commit offsets or confirm a revocation. Only the client's `ack` does, because until it sends the
+//! `ack`, the client may still be processing records from a revoked partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -163,7 +163,7 @@ impl Member {
     }
 
     /// Commits the offsets that the client has acknowledged. With `leaves`, the member then leaves its group; otherwise
-    /// it stays until its session times out.
+    /// the member stays in the group until its session times out.
     ///
     /// # Errors
     /// The heartbeat or the leave request failed.

@@ -19,7 +19,8 @@ pub(super) struct PartitionReader {
     /// Whether `target`, the offset to catch up to, is final. False while a new leader's high watermark may still lag
     /// behind the records that the previous leader acknowledged.
     is_target_final: bool,
-    /// The reader's previous position, if the log was truncated below it and the client has not been told yet.
+    /// The reader's previous position, if the log was truncated below that position and the client has not been told
+    /// yet.
     rewound_from: Option<LogPosition>,
     /// The position to resume from once the partition's log becomes available.
     awaited: Option<LogPosition>,
@@ -70,7 +71,7 @@ impl PartitionReader {
     }
 
     /// Checks whether retention, truncation or compaction has removed records that affect this reader. If so, returns
-    /// the gap to report to the client, and continues after it.
+    /// the gap to report to the client, and moves the reader past the gap.
     ///
     /// `has_values` says whether the client may already have received records. If it has not, removed tombstones do not
     /// matter and are not reported.

@@ -86,7 +86,8 @@ pub(super) struct Omitted {
     pub(super) bytes: u64,
 }
 
-/// A partition in which the filter has skipped records, and whose new position the client has not been sent yet.
+/// A partition in which the filter has skipped records. The client has not yet been sent its new position in this
+/// partition.
 struct PendingProgress {
     part: usize,
     /// Fires [`PROGRESS_INTERVAL`] after the previous frame. The client is then sent its new position, in a frame
@@ -250,8 +251,8 @@ impl Reader {
         event.map_or(Poll::Pending, |event| Poll::Ready(Ok(event)))
     }
 
-    /// Starts loading a partition's next records. If the partition loses its leader meanwhile, the other partitions do
-    /// not wait for it.
+    /// Starts loading a partition's next records. If the partition loses its leader meanwhile, reading continues in the
+    /// other partitions.
     fn load(&mut self, part: usize) {
         let source = Arc::clone(self.source_of(part));
         let gateway = self.options.gateway.clone();
@@ -305,8 +306,8 @@ impl Reader {
         Poll::Ready(Ok(None))
     }
 
-    /// Reports [`Event::CaughtUp`] once every partition has been read up to where it ended when the reader started.
-    /// Also ends the snapshot phase (the latest record of each key) after its last partition.
+    /// Reports [`Event::CaughtUp`] once every partition has been read up to the end offset that it had when the reader
+    /// started. Also ends the snapshot phase, which sends the latest record of each key, after the last partition.
     fn catch_up(&mut self) -> Result<Option<Event>, ApiError> {
         self.snapshot.take_if(|snapshot| snapshot.part == self.parts.len());
         let Some(behind) = self.behind.as_mut().filter(|_| self.snapshot.is_none()) else { return Ok(None) };
@@ -367,7 +368,8 @@ impl Reader {
             .map_or(&self.parts[part].source, |window| &window.source)
     }
 
-    /// Moves the current partition to the back of the round-robin order, or removes it if it has reached `last_stable`.
+    /// Moves the current partition to the back of the round-robin order, or out of that order if the partition has been
+    /// read up to `last_stable`.
     fn end_turn(&mut self, last_stable: Offset) {
         if self.snapshot.is_none()
             && let Some(index) = self.queue.pop_front()

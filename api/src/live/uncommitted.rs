@@ -1,13 +1,14 @@
 //! Tracks the records that a group member on a WebSocket has consumed in transactions that have not committed.
 //!
 //! A client may send its next transaction before the previous one has a response. If the previous one fails, the next
-//! would commit an offset past records whose output was never written. Only the socket can distinguish such records
-//! from records that a filter skipped, or whose `ack` is still in transit or is implied by the commit.
+//! would commit an offset past records whose output was never written. Some records may safely be passed: a filter
+//! skipped them, their `ack` is still in transit, or the commit implies their `ack`. Only the code that serves the
+//! WebSocket can tell the two cases apart.
 
 use tidegate_cluster::GroupCursor;
 use tidegate_types::TransactionId;
 
-/// The records that a group member consumed in a transaction, given by its positions before and after them.
+/// The records that a group member consumed in a transaction, given as the member's start and end positions.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
     pub(crate) from: GroupCursor,

@@ -19,7 +19,8 @@ use crate::response::counted_body;
 
 /// Responses up to this size are not compressed, because they fit into one packet anyway.
 const BYTES_MIN: u64 = 1 << 10;
-/// The largest body that is compressed on an async runtime thread. More would block it for over about a millisecond.
+/// The largest body that is compressed on an async runtime thread. A larger body would block the thread for more than
+/// about a millisecond.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Whether to compress the response. It must be text, such as JSON, with a known length above `BYTES_MIN`, and must not

@@ -12,8 +12,9 @@
 //! | a name in a [private domain](PRIVATE_DOMAINS) | no | no | yes |
 //! | any other | no | no | no |
 //!
-//! Names in the second and third rows can belong to someone on the same network, who can reach an open listener anyway.
-//! The port is ignored, because proxies and containers change it and rebinding affects only names.
+//! Names in the second and third rows can belong to someone on the same network. That is acceptable for an open
+//! listener, because such a person can reach the listener anyway. The port is ignored, because proxies and containers
+//! change it and rebinding affects only names.
 
 use std::net::IpAddr;
 
@@ -144,7 +145,7 @@ impl HostAndOriginCheck {
         Ok(target.or(stated))
     }
 
-    /// Whether the host is this node, and not another site whose DNS name points to it.
+    /// Whether the host is this node, and not another site whose DNS name points to the node's address.
     fn is_known(&self, host: &Authority) -> bool {
         let name = name(host);
         let is_in = |domain: &str| name.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
@@ -178,8 +179,8 @@ impl HostAndOriginCheck {
     }
 }
 
-/// Whether the request is a health check without a query string. Load balancers send health checks with an arbitrary
-/// `Host`, such as the name of a server pool, or with none.
+/// Whether the request is a health check without a query string. Load balancers send health checks with no `Host`, or
+/// with an arbitrary one such as the name of a server pool.
 fn is_health_check(request: &Request) -> bool {
     matches!(request.uri().path(), "/" | "*" | "/livez" | "/readyz")
         && request.uri().query().is_none()
@@ -187,7 +188,7 @@ fn is_health_check(request: &Request) -> bool {
 }
 
 /// A fast path for the host check: whether the request has a single, loopback `Host` header, no host in its URL, and no
-/// `Origin`. Such a request always passes the full check, which takes twenty times as long.
+/// `Origin`. Such a request would always pass the full check, which takes twenty times as long as this one.
 fn is_plain_loopback_request(request: &Request) -> bool {
     let mut hosts = request.headers().get_all(HOST).iter();
     let is_loopback = hosts.next().is_some_and(|host| is_plainly_loopback(host.as_bytes())) && hosts.next().is_none();

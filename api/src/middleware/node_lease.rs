@@ -1,5 +1,5 @@
-//! Enforces the node lease. The node starts no request and checks no credential unless its lease is valid, which
-//! requires a majority of the voters to keep renewing it.
+//! Enforces the node lease. The node starts no request and checks no credential unless its lease is valid. The lease
+//! stays valid only while a majority of the voters keep renewing it.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -8,7 +8,7 @@ use tidegate_cluster::Gateway;
 use crate::error::ApiError;
 
 /// Paths that are served even if the metadata quorum stops renewing the node's lease, so that operators can diagnose
-/// it.
+/// the node.
 const OPEN_PATHS: [&str; 6] = ["/", "/livez", "/readyz", "/metrics", "/v1/cluster", "/v1/cluster/quorum"];
 /// The path prefixes of the console and the documentation, which are served even if the node's lease has expired.
 const OPEN_PREFIXES: [&str; 5] = ["/console", "/docs", "/openapi", "/asyncapi", "/tidegate.js"];

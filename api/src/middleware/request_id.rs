@@ -14,8 +14,8 @@ use crate::headers::REQUEST_ID;
 /// The longest id that a client may choose.
 const BYTES_MAX: usize = 128;
 
-/// Generates request ids. They must be unique but not secret, so a counter and one random seed are enough, which avoids
-/// a system call for each id.
+/// Generates request ids. They must be unique but need not be secret, so a counter and one random seed are enough. This
+/// avoids a system call for each id.
 pub(super) struct RequestIds {
     clock: Arc<dyn Clock>,
     seed: u64,

@@ -1,6 +1,6 @@
 //! The CloudEvents webhook validation handshake (CloudEvents HTTP webhooks, section 4). Services such as Azure Event
-//! Grid ask for permission with an `OPTIONS` request before they deliver events. The node grants it on all paths that
-//! accept events, because each delivery is authorized separately.
+//! Grid ask for permission with an `OPTIONS` request before they deliver events. The node grants permission on all
+//! paths that accept events, because each delivery is authorized separately.
 
 use axum::body::Body;
 use axum::extract::Request;

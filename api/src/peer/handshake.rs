@@ -15,8 +15,8 @@ pub(super) const HELLO: &str = "/peer/hello";
 pub(super) const PROOF: &str = "/peer/proof";
 pub(super) const CALL: &str = "/peer/call";
 
-/// The `Host` header of all requests between nodes. No web site can have this name, so requiring it keeps web pages
-/// from reaching a peer listener on loopback through a browser.
+/// The `Host` header of all requests between nodes. No web site can have this name. Because the peer listener requires
+/// it, a web page cannot use a browser to reach a peer listener on loopback.
 pub(super) const HOST: &str = "peer.tidegate.invalid";
 
 /// The header with the inter-node protocol versions that a node supports, as `min-max`.
@@ -42,7 +42,8 @@ pub(super) const FRAME_BYTES: u32 = 256 << 10;
 /// The timeout for connecting to another node and authenticating in both directions.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The idle time after which a node stops reusing its connection to a peer. The peer closes it after twice this time.
+/// The idle time after which a node stops reusing its connection to a peer. The peer closes the connection after twice
+/// this time.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) type Nonce = [u8; 16];

@@ -41,8 +41,9 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 const CONNECTING_MAX: usize = 8;
 /// The maximum number of concurrent DNS lookups for one address.
 const LOOKUPS_MAX: usize = 2;
-/// The timeout for connecting to a node in order to forward a client's request. It is shorter than the time needed to
-/// fence an unresponsive node, so the request fails while it is still known not to have been sent.
+/// The timeout for connecting to a node in order to forward a client's request. The timeout is shorter than the time
+/// needed to fence an unresponsive node. The request therefore fails at a point where it is certain that it was not
+/// sent.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
@@ -182,7 +183,7 @@ impl HttpTransport {
     }
 
     /// Opens a connection to another node. If the request that needs it times out first, connecting continues and the
-    /// connection goes to the pool. On a slow network, a later request can then use it.
+    /// connection goes to the pool. A later request can then use the connection, which helps on a slow network.
     async fn connect(&self, pool: &Arc<Pool>, to: Target<'_>) -> Result<Connection, Failed> {
         let mut permit = Permits::default();
         permit.wait(&pool.connecting, 1, Instant::now() + HANDSHAKE_TIMEOUT).await.map_err(|_| late())?;

@@ -1,8 +1,8 @@
 //! Adds hints for common beginner mistakes to the `detail` of an error response.
 //!
 //! Each table row covers one mistake. [`PATHS`] covers wrong methods, paths and content types. [`BODIES`] covers bodies
-//! that should be `{"records":[…]}`, [`LINES`] lines that should be a record, and [`VALUES`] text that should be a JSON
-//! value.
+//! that should be `{"records":[…]}`. [`LINES`] covers lines that should be a record, and [`VALUES`] covers text that
+//! should be a JSON value.
 
 use axum::http::Method;
 use tidegate_types::ErrorCode;
@@ -15,7 +15,8 @@ use ErrorCode::{
     MethodNotAllowed as NoMethod, RouteNotFound as NoPath, TopicNotFound as NoTopic, UnsupportedMediaType as WrongType,
 };
 
-/// The longest URL path for which an error message gets a usage hint. It is limited because hints quote the path.
+/// The longest URL path for which an error message gets a usage hint. The length is limited because hints quote the
+/// path.
 const PATH_BYTES_MAX: usize = 300;
 /// The wildcard that matches any HTTP method in the table of hints.
 const ANY: &str = "*";

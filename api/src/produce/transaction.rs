@@ -173,7 +173,8 @@ pub(crate) fn committed(done: &CommittedTransaction) -> TransactionCommitted {
 }
 
 /// Whether an abort request must be audited, because the caller aborted the transaction as an administrator. The
-/// caller's permission is checked too, because an owner who aborts after an administrator gets the same `reason`.
+/// caller's permission is checked too, because the transaction's owner gets the same `reason` when aborting a
+/// transaction that an administrator has already aborted.
 pub(crate) fn is_audited_abort(caller: &Gateway, reason: AbortReason) -> bool {
     reason == AbortReason::Administrator && caller.authorize(Operation::Alter, Resource::CLUSTER).is_ok()
 }

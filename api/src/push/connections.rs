@@ -1,7 +1,7 @@
 //! Manages one push queue's connections to its endpoint.
 //!
 //! A queue keeps its connections open between requests. When the node or the queue's owner runs short of connections,
-//! queues close theirs after each request and take turns, so that busy queues cannot starve the others.
+//! queues close their connections after each request and take turns, so that busy queues cannot starve the others.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::endpoint::{HttpClient, IDLE_TIMEOUT};
 
-/// How long a queue waits for the connection limit to allow a connection to its webhook. After that, it checks again
-/// whether it has records to send.
+/// How long a queue waits for the connection limit to allow a connection to its webhook. After this time, the queue
+/// checks again whether it has records to send.
 const PERMIT_WAIT: Duration = Duration::from_mins(15);
-/// How long a push queue may keep a new connection unused while it fetches the record to send on it.
+/// How long a push queue may keep a new connection unused while fetching the first record to send.
 const FIRST_USE_GRACE: Duration = Duration::from_secs(30);
 
 /// A connection to a queue's push endpoint. Dropping it closes the socket.
@@ -28,8 +28,8 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct Connections {
     of_owner: Limit,
-    /// The limit on this queue's webhook connections. It is a part of the owning user's limit, so that one hanging
-    /// endpoint cannot take the connections of the user's other queues.
+    /// The limit on this queue's webhook connections. It is only a part of the limit for the queue's owner, so that one
+    /// hanging endpoint cannot take the connections of the user's other queues.
     sub_limit: Limit,
     /// The idle connections with the time each became idle, oldest first.
     idle: Vec<(Connection, Instant)>,

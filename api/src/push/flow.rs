@@ -11,9 +11,9 @@
 //! | another status, a timeout | postponed | window halves; five in a row for different records open the breaker |
 //! | no connection | postponed | window halves; five in a row open the breaker |
 //!
-//! A postponed record counts a failure only if it was postponed before and the endpoint has accepted other records
-//! since. An outage therefore uses up no delivery attempts, however long it lasts. A connection error never counts
-//! against a record.
+//! Postponing a record counts as a failed delivery only if the record was postponed before and the endpoint has
+//! accepted other records since. An outage therefore uses up no delivery attempts, however long it lasts. A connection
+//! error never counts against a record.
 
 use std::collections::HashMap;
 use std::time::Duration;

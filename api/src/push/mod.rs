@@ -1,5 +1,5 @@
 //! Push queues, which deliver their records to an HTTP endpoint. The node that coordinates such a queue runs an
-//! ordinary worker for it, so ordering, delays and dead letters work as in any other queue.
+//! ordinary queue worker that sends the records, so ordering, delays and dead letters work as in any other queue.
 //!
 //! | file | subject |
 //! |---|---|

@@ -23,7 +23,7 @@ use super::message::Message;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::state::ApiState;
 
-/// How much longer than the push request's timeout a record stays leased (hidden from other workers).
+/// A record stays leased (hidden from other workers) for the push request's timeout plus this margin.
 const LEASE_MARGIN_MS: u32 = 5_000;
 const RECEIVE_WAIT: Duration = Duration::from_secs(20);
 const ATTEMPTS_KEPT: usize = 100;
@@ -50,7 +50,7 @@ pub(super) struct Pusher {
     connections: Connections,
     connection_wait: Option<ConnectionWait>,
     quota: QuotaWait,
-    /// The part of the memory for push requests that this queue may use.
+    /// This queue's share of the memory limit for push requests.
     memory: Limit,
     requests: JoinSet<Sent>,
     settling: FuturesUnordered<BoxFuture<'static, ()>>,

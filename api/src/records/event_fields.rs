@@ -81,8 +81,9 @@ impl EventFields {
         self.key.is_none() && self.timestamp.is_none()
     }
 
-    /// Returns the key and timestamp JSON pointers, for checking that a retry with the same `Idempotency-Key` is the
-    /// same request. Record headers are not compared, because they change when a webhook is redelivered.
+    /// Returns the JSON pointers to the key and the timestamp. They are compared to check that a retry with the same
+    /// `Idempotency-Key` is the same request. Record headers are not compared, because they change when a webhook is
+    /// redelivered.
     pub(crate) fn content(&self) -> [&[u8]; 2] {
         [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map_or(&b""[..], |pointer| pointer.text.as_bytes()))
     }
@@ -258,7 +259,7 @@ mod tests {
         }
     }
 
-    /// A timestamp may be written in any usual way. An absent, null or empty one is the time of arrival.
+    /// A timestamp may have any of the usual formats. If it is absent, null or empty, the time of arrival is used.
     #[test]
     fn timestamps_are_found() {
         let at = |json: &str| fields("/k", "/t").read(&mut Scanner::new(json, 9)).unwrap().map(|event| event.timestamp);

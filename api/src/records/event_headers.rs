@@ -67,8 +67,8 @@ fn decoded(value: &[u8]) -> Option<String> {
     percent_decode_str(&unquoted(&text)).decode_utf8().ok().map(Cow::into_owned)
 }
 
-/// Removes the quotes and backslashes of a quoted string, which senders that follow older versions of the CloudEvents
-/// HTTP binding use for some values.
+/// Removes the quotes and backslashes of a quoted string. Some values are quoted if the sender follows an older version
+/// of the CloudEvents HTTP binding.
 fn unquoted(text: &str) -> Cow<'_, str> {
     let Some(inner) = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')) else { return text.into() };
     let mut plain = String::with_capacity(inner.len());

@@ -60,7 +60,8 @@ mod tests {
 
     use super::*;
 
-    /// Named headers are stored with their exact bytes, each once for each time that it was sent.
+    /// Named headers are stored with their exact bytes, and a header that was sent several times is stored as many
+    /// times.
     #[test]
     fn named_headers_are_kept() {
         let mut headers = HeaderMap::new();

@@ -61,7 +61,8 @@ pub(crate) struct JsonRecord<'a> {
     pub(crate) timing: Timing,
 }
 
-/// Reads a field into `slot`. A repeated field is an error, because readers would not agree on the value that counts.
+/// Reads a field into `slot`. A repeated field is an error, because JSON parsers disagree on which of the values to
+/// use.
 fn once<T>(slot: &mut Option<T>, at: usize, read: impl FnOnce() -> Result<T, ScanError>) -> Result<(), ScanError> {
     if slot.is_some() {
         return Err(ScanError::Malformed { at, reason: FIELD_REPEATED });
@@ -226,7 +227,7 @@ fn read_header<'a>(scanner: &mut Scanner<'a>, unknown: &mut UnknownFields) -> Re
 /// Reads `{"records":[…]}` to its end and passes each record to `push`.
 ///
 /// # Errors
-/// The first error of `push`, or a [`ReadError`] with a pointer from the top.
+/// The first error of `push`, or a [`ReadError`] whose JSON pointer starts at the root of the document.
 pub(crate) fn read_records<'a, E: From<ReadError>>(
     text: &'a str,
     depth_max: usize,

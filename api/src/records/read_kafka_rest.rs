@@ -170,7 +170,7 @@ fn read_object<'a>(
 /// Reads `{"records":[…]}` to its end and passes each record to `push`.
 ///
 /// # Errors
-/// The first error of `push`, or a [`ReadError`] with a pointer from the top.
+/// The first error of `push`, or a [`ReadError`] whose JSON pointer starts at the root of the document.
 pub(crate) fn read_kafka_rest_records<'a, E: From<ReadError>>(
     text: &'a str,
     form: EmbeddedForm,
@@ -210,7 +210,7 @@ mod tests {
         }
     }
 
-    /// Values keep their exact bytes, string keys are their text, and `null` is no key or no value.
+    /// Values keep their exact bytes, string keys are stored without quotes, and `null` means no key or no value.
     #[test]
     fn the_form_decides_how_a_record_is_read() {
         use EmbeddedForm::{Binary, Json, Unstated};

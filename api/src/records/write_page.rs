@@ -35,8 +35,8 @@ impl PageLimits {
         if self.filter.is_some() { self.max_bytes.max(SCAN_BYTES) } else { self.max_bytes }
     }
 
-    /// Estimates the CPU cost of building a fetch response. A filter with an expression or a text search makes it
-    /// heavy. Without one, the result is `reading`, the cost of reading the batches.
+    /// Estimates the CPU cost of building a fetch response. The work is heavy if the filter has an expression or a text
+    /// search. Otherwise, the result is `reading`, the cost of reading the batches.
     pub(crate) fn work(&self, reading: Work) -> Work {
         if self.filter.as_deref().is_some_and(Filter::is_expensive) { Work::Heavy } else { reading }
     }
@@ -120,7 +120,7 @@ impl<'l> PageWriter<'l> {
     ///
     /// # Errors
     /// If nothing was written yet: 500 `corrupt-log` for a batch that cannot be read, 503 `overloaded` if there is no
-    /// memory. If that happens later, the page ends before it.
+    /// memory. If records were already written, there is no error, and the page ends before the batch that failed.
     pub(crate) fn write_partition(
         &mut self,
         topic: Option<&TopicName>,

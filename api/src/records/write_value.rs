@@ -23,7 +23,7 @@ const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
 const KEY_OMITTED: HeaderName = HeaderName::from_static("record-key-omitted");
 const TIMESTAMP: HeaderName = HeaderName::from_static("record-timestamp");
 const TOMBSTONE: HeaderName = HeaderName::from_static("record-tombstone");
-/// The response header that says that a CloudEvent's attributes were left out because they cannot be HTTP headers.
+/// This response header is set if a CloudEvent's attributes were left out because they cannot be sent as HTTP headers.
 const EVENT_OMITTED: HeaderName = HeaderName::from_static("record-event-omitted");
 
 /// The longest key that is sent in a header. Kafka clients can write longer keys, but HTTP clients would reject the
@@ -86,8 +86,8 @@ fn put_key(headers: &mut HeaderMap, key: &[u8]) {
 }
 
 /// The `Content-Type` with which to return a record's value. This is the record's `content-type` header if it is valid,
-/// or else the default for the value's encoding. A CloudEvent gets no default, because clients would mistake it for an
-/// attribute of the event.
+/// or else the default for the value's encoding. A CloudEvent gets no default, because clients would mistake the
+/// default for an attribute of the event.
 fn content_type(found: &FoundRecord) -> Option<HeaderValue> {
     let stated = found.content_type.as_deref().filter(|stated| is_media_type(stated));
     if let Some(stated) = stated.and_then(|stated| HeaderValue::from_bytes(stated).ok()) {
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!((tombstone.len(), &tombstone[TOMBSTONE]), (2, &HeaderValue::from_static("true")));
     }
 
-    /// A record is found by its offset, and only there: not in gaps left by compaction, not in control batches.
+    /// A record is found only at its own offset. Nothing is found in gaps left by compaction or in control batches.
     #[test]
     fn records_are_found_by_offset() {
         let header = [Header { name: "Content-Type", value: Some(b"image/png") }];

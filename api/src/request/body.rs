@@ -4,8 +4,8 @@
 //! take that time plus one second for each 64 KiB, and 10 minutes at most. A request that exceeds either limit fails
 //! with 408 `request-timeout`.
 //!
-//! `Content-Length` reserves no memory beyond 256 KiB. Bytes count in the node's limit when they arrive, until the
-//! [`BodyMemory`] is dropped.
+//! At most 256 KiB is reserved in advance, whatever `Content-Length` says. Bytes count against the node's memory limit
+//! from their arrival until the [`BodyMemory`] is dropped.
 
 use std::time::{Duration, Instant};
 
@@ -208,7 +208,7 @@ impl IncomingBody {
         }
     }
 
-    /// Decompresses pending bytes into `to`. Returns `None` if that gave no bytes.
+    /// Decompresses pending bytes into `to`. Returns `None` if no output was produced.
     async fn take_pending(&mut self, to: &mut BytesMut) -> Result<Option<usize>, ApiError> {
         let Some(decoder) = &mut self.decoder else {
             let read = self.pending.len();
@@ -355,8 +355,8 @@ mod tests {
         );
     }
 
-    /// A body over the limit is refused by its `Content-Length` before a byte is read. Without one, it is refused when
-    /// it passes the limit.
+    /// A body whose `Content-Length` exceeds the limit is refused before a byte is read. A body without that header is
+    /// refused as soon as it exceeds the limit.
     #[tokio::test]
     async fn large_bodies_are_refused() {
         let admission = Limit::new(LimitKind::Requests, 1 << 20);

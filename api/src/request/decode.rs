@@ -11,10 +11,12 @@ use zstd::stream::raw::{DParameter, Decoder as ZstdDecoder, InBuffer, Operation,
 
 use crate::error::ApiError;
 
-/// The largest zstd window, 8 MiB (RFC 9659). The format would allow a few bytes to reserve 128 MiB.
+/// The largest zstd window, 8 MiB (RFC 9659). Without this limit, a few bytes of input could make the decoder reserve
+/// 128 MiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 
-/// An HTTP compression format (`Content-Encoding`). For responses, the node prefers later variants.
+/// An HTTP compression format (`Content-Encoding`). For responses, the node prefers the formats that are listed later
+/// here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ContentCoding {
     /// The zlib format: HTTP's `deflate` is not the bare deflate format.
@@ -113,7 +115,7 @@ impl Decoder {
         Ok(Self { codec, ended: false, begun: false })
     }
 
-    /// Decompresses bytes from the front of `input`, which it removes, into `output`. Returns the number of bytes that
+    /// Removes bytes from the front of `input`, and decompresses them into `output`. Returns the number of bytes that
     /// were written. If `output` is not full, all of `input` was used.
     ///
     /// # Errors

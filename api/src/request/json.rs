@@ -110,7 +110,7 @@ impl<T: DeserializeOwned + Default> FromRequest<ApiState> for OptionalJson<T> {
     }
 }
 
-/// A body that stays out of its request's audit event, because it is large or has secrets.
+/// A body that is left out of the request's audit event, because the body is large or contains secrets.
 #[derive(Debug)]
 pub struct Unaudited<T>(pub Json<T>);
 
@@ -271,7 +271,7 @@ mod tests {
         assert!(json.as_bytes().as_ptr_range().contains(&raw[0].as_ptr()), "borrowed, not copied");
     }
 
-    /// An unknown field at any depth is reported with its pointer and the nearest existing name.
+    /// An unknown field at any depth is reported with its pointer and the most similar valid field name.
     #[test]
     fn unknown_fields_are_refused() {
         let error = refusal(r#"{"name":"a","partitons":3}"#);

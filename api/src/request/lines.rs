@@ -318,8 +318,8 @@ mod tests {
         assert_eq!(all_lines(long, &HeaderMap::new(), 1000, 1 << 20).await.len(), 5);
     }
 
-    /// The result of a body that sends `parts` and then breaks off, or pauses for ever: its lines, and the error code
-    /// at its end.
+    /// Reads a body that sends `parts` and then breaks off or pauses forever. Returns the lines that were read, and the
+    /// error code with which reading ended.
     async fn arrived(parts: &[&str], breaks: bool) -> (Vec<String>, Option<ErrorCode>) {
         let admission = Limit::new(LimitKind::Requests, 1 << 20);
         let parts: Vec<_> = parts.iter().map(|part| Ok(Bytes::copy_from_slice(part.as_bytes()))).collect();

@@ -35,7 +35,7 @@ fn charset(parameter: &str) -> Option<String> {
     name.trim().eq_ignore_ascii_case("charset").then(|| value.trim().trim_matches('"').to_ascii_lowercase())
 }
 
-/// Whether a media type is one of the names that programs use for JSON with one value on each line.
+/// Whether this is one of the common media types for JSON with one value on each line.
 pub fn is_json_lines(essence: &str) -> bool {
     const NAMES: [&str; 7] = ["ndjson", "ldjson", "jsonl", "jsonlines", "json-lines", "json-stream", "stream+json"];
     let name = essence.strip_prefix("application/").or_else(|| essence.strip_prefix("text/"));
@@ -50,7 +50,7 @@ pub fn is_json(essence: &str) -> bool {
 /// Checks that the body's media type is JSON. A body without a media type is treated as JSON.
 ///
 /// A browser's `fetch` labels a string body as `text/plain`. That type is accepted together with a bearer token,
-/// because a cross-origin page cannot make a browser attach one.
+/// because a cross-origin page cannot make a browser attach such a token.
 ///
 /// # Errors
 /// 415 `unsupported-media-type`.

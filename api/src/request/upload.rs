@@ -13,11 +13,11 @@ use crate::state::WaitingBodies;
 
 /// The largest request body that is rejected at once when memory is short. Larger bodies wait for memory instead.
 const SMALL_BODY_BYTES: usize = 2 << 20;
-/// How much memory a body of unknown length may take from the limit for small requests once that limit is one eighth
-/// full. The cap is needed because the body may turn out to be large, and keeps this memory while it waits for more.
+/// Once the memory limit for small requests is one eighth full, a body of unknown length may take only this much of it.
+/// The cap is needed because the body may turn out to be large, and keeps this memory while it waits for more.
 pub(super) const SMALL_START_BYTES: usize = 64 << 10;
-/// How long a request body may wait for memory. It is below the 30 s timeout of many clients, so that they learn that
-/// nothing was written.
+/// How long a request body may wait for memory. This is less than the 30 s timeout of many clients, so that they are
+/// still waiting for the response, and learn that nothing was written.
 const MEMORY_WAIT: Duration = Duration::from_secs(20);
 
 /// A caller's per-user memory limits for request bodies.

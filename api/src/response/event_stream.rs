@@ -29,8 +29,8 @@ pub(crate) fn is_from_event_source(request: &Request, template: Option<&str>) ->
 }
 
 /// The response that a server-sent events client gets instead of a retryable error. Its status is 200, because an
-/// `EventSource` never reconnects after any other (HTML Standard, "Server-sent events"). A comment line names the error
-/// for human readers.
+/// `EventSource` never reconnects after any other status (HTML Standard, "Server-sent events"). A comment line names
+/// the error for human readers.
 pub(crate) fn reconnect_later(error: &ApiError) -> Response {
     let wait_ms = error.extras().get("retry_after_ms").and_then(serde_json::Value::as_u64).unwrap_or(0).max(RETRY_MS);
     (head(true), format!("retry: {wait_ms}\n: {}\n\n", error.code().as_str())).into_response()

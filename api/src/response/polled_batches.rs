@@ -52,7 +52,8 @@ struct PartitionBatches<'f> {
     /// The first offset that the client should process. The first batch may also contain earlier records.
     from_offset: u64,
     bytes: usize,
-    /// The topic's `value.encoding`: how to interpret values stored without an encoding, such as JSON or text.
+    /// The topic's `value.encoding`: the encoding, such as JSON or text, to assume for values that were stored without
+    /// one.
     value_encoding: &'static str,
 }
 

@@ -3,7 +3,7 @@
 //!
 //! The fallback body reads 256 KiB at a time on blocking threads, which works over HTTP/2 and behind any middleware. A
 //! [connection](crate::connection) that supports `sendfile` takes the file ranges instead ([`take_ranges`]), unless
-//! middleware has changed the response or skipping aborted batches has left many small ranges.
+//! middleware has changed the response, or there are many small ranges because aborted batches were skipped.
 
 use std::io;
 use std::pin::Pin;
@@ -75,7 +75,7 @@ pub(crate) fn sendfile_bytes() -> Counter {
     metrics::counter!("tidegate_fetch_bytes_total", "path" => "sendfile")
 }
 
-/// A body that reads files into memory, one read ahead of what is sent.
+/// A body that reads files into memory. It reads the next buffer while the previous one is being sent.
 struct FileBody {
     pieces: Pieces,
     bytes_left: u64,
@@ -143,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// A response as [`response`] makes it for files that `sendfile` can send.
+    /// Builds the kind of response that [`response`] returns when the files can be sent with `sendfile`.
     fn sendable() -> Response<Body> {
         let ranges = FileRanges::default();
         let body = FileBody::new(&ranges, Limit::new(LimitKind::Requests, 0).admit(0).unwrap());

@@ -49,7 +49,8 @@ pub(super) fn record_bytes(record: &Record<'_>) -> usize {
 /// Encodes a page of search results one partition at a time, and then arranges the records in result order.
 pub(super) struct PageEncoder {
     layout: Layout,
-    /// The topic's `value.encoding`: how to interpret values stored without an encoding, such as JSON or text.
+    /// The topic's `value.encoding`: the encoding, such as JSON or text, to assume for values that were stored without
+    /// one.
     encoding: Encoding,
     memory: Limit,
     json: RecordWriter,

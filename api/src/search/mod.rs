@@ -1,7 +1,7 @@
 //! Searches the partitions of a topic, forwards or backwards, and merges the matching records by their timestamps.
 //!
-//! A page is made in two passes. The first one keeps only the offsets of matching records, so its memory does not
-//! depend on their size. The second one reads and encodes the records that got into the page.
+//! A page is made in two passes. The first pass keeps only the offsets of matching records, so its memory use does not
+//! depend on the records' size. The second pass reads and encodes the records chosen for the page.
 //!
 //! | file | subject |
 //! |---|---|
@@ -29,7 +29,7 @@ pub(crate) use self::scan::Conditions;
 use crate::error::ApiError;
 use crate::filter::FilterCounts;
 
-/// The time limit for one page of search results, after which it is returned even if it is not full.
+/// The time limit for filling one page of search results. After this time, the page is returned even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The maximum size of a page, not counting its last record.
 const PAGE_BYTES: usize = 4 << 20;
@@ -73,8 +73,8 @@ impl Search {
     /// records.
     ///
     /// # Errors
-    /// 404 `partition-not-found`, 503 `leader-unavailable` if a range extends past the readable offsets while a new
-    /// leader's high watermark may still lag, or the error from opening a partition's log.
+    /// 404 `partition-not-found`, or the error from opening a partition's log. Also 503 `leader-unavailable` if a range
+    /// extends past the readable offsets while a new leader's high watermark may still lag.
     pub(crate) async fn open(
         gateway: &Gateway,
         topic: Arc<Topic>,
@@ -126,8 +126,8 @@ impl Search {
     /// Returns the next page of matching records. The search always advances, even if the page is empty.
     ///
     /// # Errors
-    /// 404 `topic-not-found`, 422 `filter-too-expensive`, 503 `overloaded`, or why a log cannot be read. They end the
-    /// search.
+    /// 404 `topic-not-found`, 422 `filter-too-expensive`, 503 `overloaded`, or the error from reading a log. Any of
+    /// these errors ends the search.
     pub(crate) async fn page(&mut self, layout: Layout) -> Result<Page, ApiError> {
         self.gateway.authorize_reading([self.topic.name.as_str()])?;
         // Open segments stay readable after their topic is deleted.

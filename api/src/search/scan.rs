@@ -22,8 +22,8 @@ pub(crate) struct Conditions {
     pub(crate) filter: Option<Arc<Filter>>,
     /// Only records with at least this timestamp.
     pub(crate) from: Option<Timestamp>,
-    /// Only records before this timestamp. Timestamps need not rise with offsets, so a later record does not end the
-    /// search.
+    /// Only records before this timestamp. Timestamps need not rise with offsets, so a record with a later timestamp
+    /// does not end the search.
     pub(crate) to: Option<Timestamp>,
 }
 
@@ -35,8 +35,8 @@ pub(super) struct BatchScanner {
 }
 
 impl BatchScanner {
-    /// Scans `offsets` in the order of the search: all of them, or up to `hits_max` hits, or until [`SCAN_TIME`] is
-    /// over.
+    /// Scans `offsets` in the order of the search. Stops early after `hits_max` matching records, or when [`SCAN_TIME`]
+    /// has passed.
     ///
     /// # Errors
     /// As [`DecompressError::into_problem`].

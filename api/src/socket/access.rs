@@ -21,7 +21,7 @@ use crate::state::ApiState;
 /// The maximum advance warning that a client gets before its credential expires.
 const WARNING_TIME: Duration = Duration::from_secs(60);
 /// The shortest advance warning of a credential's expiry. If there is less time, no warning is sent. This prevents
-/// endless warnings to a client that responds to each by resending the same token.
+/// endless warnings to a client that answers each warning by resending the same token.
 const WARNING_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct SocketAccess {
@@ -71,7 +71,8 @@ impl SocketAccess {
     /// Replaces the credential. Permissions are rechecked before any subscription sends its next frame.
     ///
     /// # Errors
-    /// As [`authenticate`]; 403 `forbidden` for another principal; 429 `quota-exceeded`. The old credential stays.
+    /// As [`authenticate`]; 403 `forbidden` if the new credential belongs to another principal; 429 `quota-exceeded`.
+    /// After an error, the old credential remains in use.
     pub(super) async fn renew(&mut self, state: &ApiState, token: &str) -> Result<(), ApiError> {
         let Some(caller) = self.caller.clone() else { return Ok(()) };
         let new = authenticate(state, &self.client, HttpCredential::Bearer(token)).await?;
@@ -133,7 +134,7 @@ impl SocketAccess {
         Ok(true)
     }
 
-    /// When it is time to warn the client that its credential expires, returns the remaining lifetime, once.
+    /// Returns the credential's remaining lifetime when the expiry warning is due. It is returned only once.
     pub(super) fn poll_warning(&mut self, context: &mut Context<'_>) -> Option<Duration> {
         self.warning.take_if(|warning| warning.poll(context).is_ready())?;
         self.caller.as_ref()?.time_left()

@@ -25,7 +25,7 @@ const OPEN_MAX: usize = 100;
 
 type Protocol = ProtocolState<Box<Feed>>;
 
-/// The consumer positions that a transaction frame commits for a group member that joined on this WebSocket.
+/// The consumer positions that a transaction frame commits for one of this WebSocket's group members.
 #[derive(Clone)]
 pub(super) struct MemberMove {
     sub: u32,
@@ -229,7 +229,7 @@ impl FrameQueue {
         responses
     }
 
-    /// Aborts the open transactions. If that fails, they end at their deadlines.
+    /// Aborts the open transactions. A transaction that cannot be aborted now ends when it times out.
     pub(super) async fn abort_open(self, caller: &Gateway) {
         join_all(Vec::from_iter(self.open.iter().map(|open| caller.abort_transaction(open.id)))).await;
     }

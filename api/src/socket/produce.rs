@@ -1,5 +1,5 @@
-//! Handles the WebSocket `produce` frame. It uses the same code as HTTP, so `produced` gives the same guarantees as
-//! status 200.
+//! Handles the WebSocket `produce` frame. It uses the same code as HTTP, so a `produced` response gives the same
+//! guarantees as HTTP status 200.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(super) struct Produced {
 /// Validates the records and queues them in their partitions, after the records of earlier frames.
 ///
 /// # Errors
-/// As over HTTP. Nothing was written.
+/// The same as for an HTTP produce request. After an error, nothing was written.
 pub(super) async fn submit(
     settings: &SocketSettings,
     frame: ProduceFrame,

@@ -80,7 +80,7 @@ impl Flow {
     }
 
     /// Blocks delivery until the flow control credit reaches `bytes`. Returns true if the client must be asked for more
-    /// credit, because it has never granted that much at once.
+    /// credit, because the client has never granted `bytes` of credit at once.
     pub(super) fn wait_for(&mut self, bytes: u64) -> bool {
         self.needed = bytes;
         bytes > self.peak

@@ -46,7 +46,8 @@ const ROUND_MESSAGES: usize = 64;
 struct Task {
     wire: Wire,
     settings: SocketSettings,
-    /// The node's own `Gateway`, used only for the clock and for shutdown. Requests use the caller's, in `settings`.
+    /// The node's own `Gateway`, used only for the clock and for shutdown. Requests use the caller's `Gateway`, which
+    /// is in `settings`.
     gateway: Gateway,
     access: SocketAccess,
     /// The id of the request that opened the socket.
@@ -58,7 +59,7 @@ struct Task {
     /// could expire.
     settling: FuturesUnordered<WorkFuture>,
     frame_queue: FrameQueue,
-    /// The timer for the client's initial `hello` frame, which is then reused for the next ping.
+    /// The timer for the client's initial `hello` frame. After that frame, the timer is reused for the next ping.
     timer: Pin<Box<Sleep>>,
     /// Reserves memory for the messages that are being written.
     sending: Option<Permit>,
@@ -495,7 +496,8 @@ impl Task {
         }
     }
 
-    /// Ends the subscriptions and closes the socket. A stopping node first responds to the produces that it has queued.
+    /// Ends the subscriptions and closes the socket. If the node is stopping, queued produce requests are answered
+    /// first.
     async fn finish(mut self, end: SocketEnd) {
         // With an expired node lease, no coordinator is reachable. The client commits through another node.
         if end != SocketEnd::LEASE_EXPIRED {

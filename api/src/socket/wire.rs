@@ -3,8 +3,8 @@
 //! tungstenite runs on a [`Meter`], which sees the bytes of unfinished messages and whether a write makes progress.
 //! axum's extractor hides the connection, so it is not used.
 //!
-//! Each round's messages are written from a buffer that lives only for that round. tungstenite's own buffer would stay
-//! allocated for every socket, and would no longer be in the CPU cache by the next round.
+//! Each round of the event loop writes its messages from a buffer that lives only for that round. tungstenite's own
+//! buffer would stay allocated for every socket, and would no longer be in the CPU cache by the next round.
 
 use std::io::{self, Cursor};
 use std::pin::{Pin, pin};
@@ -28,15 +28,15 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// The maximum size of a client message, unless the limit for request bodies is lower.
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
-/// The maximum message size for a client that has not authenticated yet. It is below [`KEPT_BYTES_MAX`], so that such
-/// clients cannot use up other clients' memory.
+/// The maximum message size for a client that has not authenticated yet. This size is below [`KEPT_BYTES_MAX`], so
+/// such clients cannot use up the memory that other clients need.
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 /// The size of each WebSocket's read buffer, which is cleared for every read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 /// The amount of queued output at which the event loop stops adding messages and writes to the socket.
 const ROUND_BYTES: usize = 64 << 10;
-/// The size up to which the WebSocket library's buffers need no memory reservation. Larger buffers count against the
-/// node's memory limit until they are replaced, because they never shrink.
+/// The size up to which the WebSocket library's buffers need no memory reservation. The buffers never shrink, so a
+/// larger one counts against the node's memory limit until it is replaced.
 const KEPT_BYTES_MAX: usize = 96 << 10;
 /// A client that reads nothing for this long is considered too slow.
 const STALL: Duration = Duration::from_secs(10);
@@ -185,7 +185,7 @@ impl Wire {
         }
     }
 
-    /// Sets the caller whose per-user limit the buffers count against; `None` if the client has not authenticated yet.
+    /// Charges the buffers to the per-user limit of `caller`, which is `None` until the client has authenticated.
     pub(super) fn set_caller(&mut self, caller: Option<&Gateway>) {
         let meter = self.socket.get_mut();
         meter.is_unknown = caller.is_none();
@@ -285,8 +285,8 @@ impl Wire {
         self.socket.get_mut().count_buffers().map_err(|_| SocketEnd::OVERLOADED)
     }
 
-    /// Sends what is queued and the close frame. Then discards what still arrives, because unread bytes would reset the
-    /// connection.
+    /// Sends what is queued and the close frame. Then discards what still arrives, because closing a connection that
+    /// has unread bytes would reset it.
     pub(super) async fn close(mut self, end: SocketEnd) {
         let close = async {
             // Errors mean that the client is gone.
@@ -387,7 +387,7 @@ impl AsyncWrite for Meter {
 mod tests {
     use super::*;
 
-    /// A message is unfinished from its first byte to the last one of its last fragment. A ping between its fragments
+    /// A message is unfinished from its first byte until the end of its last fragment. A ping between the fragments
     /// does not count.
     #[test]
     fn messages_are_followed_byte_by_byte() {

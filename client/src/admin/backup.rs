@@ -17,7 +17,7 @@ const EXPORT_BYTES_MAX: usize = 1 << 30;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicHistory {
     /// The logs that have held this topic's records. The first is the current log. If the topic was restored from a
-    /// backup, the logs that it was restored from follow.
+    /// backup, the remaining entries are the logs that the records came from.
     pub logs: Vec<HistoryLog>,
     /// The partitions that lack records within their offset range, because compaction removed tombstones or a backup
     /// missed records.
@@ -34,8 +34,8 @@ pub struct HistoryLog {
     pub partitions: Vec<HistoryPartition>,
 }
 
-/// The end offset and leader epochs of one partition, either of the current topic or of an earlier topic from whose
-/// backup it was restored.
+/// The end offset and leader epochs of one partition. The partition belongs either to the current topic or, after a
+/// restore, to the earlier topic that was backed up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryPartition {
     /// The offset up to which the log described by this entry matches the current partition. For example, if offsets 0

@@ -33,8 +33,8 @@ pub struct TopicDescription {
     /// Whether a restore of the topic has begun and not finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
-    /// The user whose resource limits the topic counts against. `None` if the topic has no owner, or if the caller
-    /// lacks `describe` on the cluster.
+    /// The topic's owner. The topic counts against this user's resource limits. `None` if the topic has no owner, or if
+    /// the caller lacks `describe` on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// The topic's health report, which lists the current problems of its partitions and of the disk.

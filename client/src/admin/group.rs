@@ -18,8 +18,8 @@ pub struct GroupSummary {
     pub state: String,
     /// The number of members.
     pub member_count: usize,
-    /// The user whose resource limits the group counts against. `None` if the group has no owner, or if the caller
-    /// lacks `describe` on the cluster.
+    /// The group's owner. The group counts against this user's resource limits. `None` if the group has no owner, or if
+    /// the caller lacks `describe` on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
 }
@@ -183,7 +183,7 @@ impl Client {
         self.send(&Call::new(Method::DELETE, ["groups", group])).await.map(|_| ())
     }
 
-    /// Deletes a group's offsets in a topic that none of its members reads.
+    /// Deletes a group's offsets in a topic. No member of the group may be reading the topic.
     ///
     /// # Errors
     /// Fails with `group-not-found`, `topic-not-found` or `group-not-empty`. The common request errors also apply.

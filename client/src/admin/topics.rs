@@ -105,8 +105,8 @@ impl Client {
     /// retry.
     ///
     /// # Errors
-    /// Fails with `topic-not-found`, `partition-not-found`, or `offset-out-of-range` beyond the high watermark. The
-    /// common request errors also apply.
+    /// Fails with `topic-not-found`, `partition-not-found`, or `offset-out-of-range` if the offset is beyond the high
+    /// watermark. The common request errors also apply.
     pub async fn trim(&self, topic: &str, partition: u32, before_offset: u64) -> Result<u64, Error> {
         #[derive(Serialize)]
         struct Before {
@@ -123,7 +123,7 @@ impl Client {
         Ok(trimmed.earliest_offset)
     }
 
-    /// Returns the cluster's configs by name. They are the defaults of its topics.
+    /// Returns the cluster's configs by name. They serve as the defaults for all topics.
     ///
     /// # Errors
     /// Only the common request errors.

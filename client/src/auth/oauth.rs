@@ -29,7 +29,8 @@ pub struct OAuthClient {
 }
 
 impl OAuthClient {
-    /// Returns a client of the provider's token endpoint. It sends its id and secret as `Authorization: Basic`.
+    /// Returns a client for the provider's token endpoint. The client sends its id and secret as
+    /// `Authorization: Basic`.
     pub fn new(token_url: &str, id: &str, secret: impl Into<Secret>) -> Self {
         let parameters = vec![("grant_type".to_owned(), "client_credentials".to_owned())];
         Self {

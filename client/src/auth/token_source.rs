@@ -80,7 +80,7 @@ impl TokenSource {
     /// a client that depends on this source.
     ///
     /// If `fetch` fails, the requests that wait for the token fail without side effects. Producers and consumers retry
-    /// if the error is transient, such as [`Error::Connect`]. They stop after [`Error::Input`].
+    /// if the error is transient, such as [`Error::Connect`]. They stop if the error is [`Error::Input`].
     pub fn new<F: Future<Output = Result<Token, Error>> + Send + 'static>(
         fetch: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {

@@ -49,8 +49,8 @@ pub(super) struct FetcherCommand {
 
 /// A message from a partition's fetcher task to its consumer.
 ///
-/// The channel cannot grow without limit, because each fetcher has at most [`RESPONSES_MAX`] fetch responses in it,
-/// plus one other message for each command from the consumer.
+/// The channel cannot grow without limit, because each fetcher has at most [`RESPONSES_MAX`] fetch responses in the
+/// channel, plus one other message for each command from the consumer.
 #[derive(Debug)]
 pub(super) struct FetcherEvent {
     pub(super) reader: usize,
@@ -353,7 +353,7 @@ impl Fetcher {
     /// that read only existing records (`ConsumerConfig::snapshot`).
     ///
     /// Reading stops if the leader confirms that `position` has reached the last stable offset. Fails if the empty
-    /// response reported an `end` beyond `position`, because it should then have had records.
+    /// response reported an `end` beyond `position`, because such a response should have contained records.
     async fn finish_snapshot(&mut self, position: u64, end: u64) -> Result<(), Error> {
         if end > position {
             let reason =

@@ -73,15 +73,15 @@ impl Reader {
         self.is_over = true;
     }
 
-    /// Buffers a fetch response. Returns `false` if the partition is paused, so that the application must not receive
-    /// the records yet.
+    /// Buffers a fetch response. Returns `false` if the partition is paused, in which case the application must not
+    /// receive the records yet.
     pub(super) fn push(&mut self, chunk: Chunk) -> bool {
         self.buffer.push_back(Buffered::Chunk(chunk));
         !self.commands.borrow().is_paused
     }
 
-    /// Buffers an error after the fetch responses already received. Returns `false` if the partition is paused, so that
-    /// the application must not receive the error yet.
+    /// Buffers an error after the fetch responses already received. Returns `false` if the partition is paused, in
+    /// which case the application must not receive the error yet.
     pub(super) fn fail(&mut self, error: Error) -> bool {
         self.buffer.push_back(Buffered::Failure(error));
         !self.commands.borrow().is_paused

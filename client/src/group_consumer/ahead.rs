@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use crate::client::Client;
 use crate::transport::call::{Call, HttpResponse};
 
-/// The minimum size of a poll response after which the group consumer prefetches the next records. A smaller response
+/// The group consumer prefetches the next records only after a poll response of at least this size. A smaller response
 /// suggests that the consumer has caught up.
 pub(super) const RESPONSE_BYTES_MIN: usize = 32 << 10;
 

@@ -26,8 +26,8 @@ pub(super) fn split(body: &[u8]) -> Option<(Polled, &[u8])> {
     Some((serde_json::from_slice(object).ok()?, batches))
 }
 
-/// Decodes a poll response that carries binary record batches. Returns `None` if it is damaged or too large, or if the
-/// batches' offsets contradict the partition positions that it reports.
+/// Decodes a poll response that carries binary record batches. Returns `None` if the response is damaged or too large,
+/// or if the batches' offsets contradict the partition positions in the response.
 pub(super) fn read(body: &Bytes) -> Option<Polled> {
     let (mut polled, mut rest) = split(body)?;
 

@@ -51,7 +51,7 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Begins at the earliest record of topics that the group has not read before, instead of at their end.
+    /// If the group has not read a topic before, starts at the topic's earliest record instead of at its end.
     #[must_use]
     pub fn from_earliest(mut self) -> Self {
         self.subscription.offset_reset = "earliest";
@@ -83,7 +83,8 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how long the group waits to hear from the member before it reassigns its partitions (default: 45 s).
+    /// Sets how long the group waits to hear from the member before reassigning the member's partitions
+    /// (default: 45 s).
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.subscription.session_timeout_ms = u64::try_from(timeout.as_millis()).ok();

@@ -36,7 +36,7 @@ use crate::transport::call::{Call, HttpResponse, ResponseLimit};
 
 /// The `max_bytes` of a poll, for both JSON records and binary batches.
 const POLL_BYTES: usize = 1 << 20;
-/// How many polls request JSON records instead of binary batches after a binary response was damaged or too large.
+/// After a damaged or oversized binary response, this many polls request JSON records instead of binary batches.
 const JSON_POLLS: u32 = 100;
 /// The highest `max_records` that a server with default limits accepts.
 const RECORDS_MAX: u64 = 10_000;
@@ -284,7 +284,7 @@ impl GroupConsumer {
     }
 
     /// Parses the response to a poll. Returns `None` if a binary response is damaged or too large; the poll must then
-    /// be retried, and requests JSON instead.
+    /// be retried, and the retry asks for JSON.
     fn read(&mut self, response: &HttpResponse) -> Result<Option<Polled>, Error> {
         if self.json_polls > 0 || !batches::are_in(response) {
             self.json_polls = self.json_polls.saturating_sub(1);
@@ -421,8 +421,8 @@ impl GroupConsumer {
         self.end(false, false).await
     }
 
-    /// Like [`GroupConsumer::leave`], but keeps the partitions for the session timeout. Until then, a member that joins
-    /// with the same [`GroupConsumerBuilder::instance_id`] gets them.
+    /// Like [`GroupConsumer::leave`], but keeps the partitions for the session timeout. A member that joins within that
+    /// time with the same [`GroupConsumerBuilder::instance_id`] gets the partitions.
     ///
     /// # Errors
     /// Only the common request errors.

@@ -1,4 +1,4 @@
-//! Classifies the group coordinator's errors, such as those that mean that the member was removed.
+//! Classifies the group coordinator's errors, for example to tell whether the member was removed from the group.
 
 use tidegate_types::ErrorCode;
 

@@ -61,7 +61,7 @@ impl Worker {
     ///
     /// # Errors
     /// Same as [`crate::Client::execute`]. It is safe to keep polling after any error. [`Error::Input`] if the step has
-    /// offsets, or if it has records although no polled records wait for a commit.
+    /// offsets, or if the step has output records although no polled records await a commit.
     pub async fn commit(&mut self, mut results: Step) -> Result<bool, Error> {
         if results.group.is_some() || (self.pending.is_none() && results.has_records()) {
             return Err(Error::Input(

@@ -244,8 +244,8 @@ impl Accumulator {
         timer.into_iter().chain(self.producer_id.next_wake()).min()
     }
 
-    /// Accepts records for a partition again, after a failed record has stopped the partition because `stop_at_failure`
-    /// is set.
+    /// Accepts records for a stopped partition again. A partition stops when one of its records fails and
+    /// `stop_at_failure` is set.
     pub(super) fn resume(&mut self, topic: &str, partition: u32) {
         if let Some(key) = self.keys.get(topic).and_then(|keys| keys.get(partition as usize).copied().flatten()) {
             self.queues[key.0].resume();

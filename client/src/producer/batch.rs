@@ -130,7 +130,7 @@ pub(super) struct Batch {
     pub(super) created: Duration,
     /// The bytes charged to the buffer in addition to the records.
     pub(super) overhead: usize,
-    /// The batch's place in the order in which its partition's batches were first sent; `None` until it is sent. If the
+    /// A number that orders a partition's batches by when they were first sent; `None` until this batch is sent. If the
     /// batch is split, all its parts keep this number.
     pub(super) send_order: Option<u64>,
     /// The producer id, epoch and sequence, assigned when the batch is first sent.
@@ -138,7 +138,8 @@ pub(super) struct Batch {
     /// Whether this was the partition's oldest unfinished batch when it was last sent. If the server reports a sequence
     /// gap for such a batch, waiting for earlier batches cannot close the gap.
     pub(super) is_oldest: bool,
-    /// Whether the server reported a sequence gap before this batch. It is resent once all earlier batches complete.
+    /// Whether the server reported a sequence gap before this batch. The batch is resent once all earlier batches
+    /// complete.
     pub(super) waits_for_earlier: bool,
     pub(super) deliveries: DeliveryHandle,
     /// The error of the last request.

@@ -30,8 +30,8 @@ pub(super) enum BatchResult {
     Gap(Option<i32>, Arc<Error>),
     /// Nothing was written, because another producer has started a later epoch of the producer id.
     Fenced(Arc<Error>),
-    /// The cluster does not know this producer id, for example because the cluster's data was replaced. No batch with
-    /// this id is therefore stored.
+    /// The cluster does not know this producer id, for example because the cluster's data was replaced. The cluster
+    /// therefore holds no batch with this id.
     UnknownId(Arc<Error>),
     /// The request failed with a permanent error, so the batch's records fail.
     Failed(Arc<Error>, SideEffects),
@@ -248,7 +248,7 @@ impl Accumulator {
         }
     }
 
-    /// Fails a batch that consists of one record which the server has rejected permanently.
+    /// Fails a single-record batch after the server has rejected the record permanently.
     fn refuse(&mut self, key: PartitionKey, record: Batch, error: Arc<Error>) {
         self.queues[key.0].sequence.refused(record.position());
         self.fail(key, record, error, SideEffects::None);

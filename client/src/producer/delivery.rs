@@ -136,8 +136,8 @@ impl Future for AllCompleted {
     }
 }
 
-/// The handle with which the producer resolves the `Delivery` futures of a batch's records. Dropping it fails them with
-/// `Closed`.
+/// The handle with which the producer resolves the `Delivery` futures of a batch's records. If the handle is dropped,
+/// the futures fail with `Closed`.
 #[derive(Debug)]
 pub(super) struct DeliveryHandle {
     completion: Arc<Completion>,

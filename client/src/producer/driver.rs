@@ -1,4 +1,4 @@
-//! The producer's task: sends the batches that the accumulator returns, and reports the responses to it. It also
+//! The producer's task: sends the batches that the accumulator returns, reports the responses to the accumulator, and
 //! requests producer ids.
 
 use std::sync::Arc;

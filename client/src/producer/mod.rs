@@ -125,9 +125,9 @@ impl Producer {
         Ok(Self { _guard: Arc::new(CloseOnDrop(Arc::clone(&shared))), shared })
     }
 
-    /// Accepts a record for a topic. The record names its partition, or the partitioner chooses one. The call waits for
-    /// space in the buffer, `max_block` at most. The returned delivery waits for the record's result. A record without
-    /// a timestamp gets the current time.
+    /// Accepts a record for a topic. Unless the record specifies a partition, the partitioner chooses one. The call
+    /// waits for space in the buffer, `max_block` at most. The returned delivery waits for the record's result. A
+    /// record without a timestamp gets the current time.
     ///
     /// # Errors
     /// [`ProducerError::BufferFull`], [`ProducerError::TooLarge`], [`ProducerError::Input`],

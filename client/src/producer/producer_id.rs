@@ -22,7 +22,7 @@ pub(super) struct ProducerIdCache {
 
 impl ProducerIdCache {
     /// Returns the cached producer id, if there is one. `retired` is an id that the caller can no longer use, for
-    /// example because it was fenced. If that id is the cached one, it is discarded and `None` is returned.
+    /// example because it was fenced. If the cached id equals `retired`, the cache is cleared and `None` is returned.
     pub(super) fn get(&mut self, retired: Option<i64>) -> Option<ProducerIdentity> {
         self.current = self.current.filter(|identity| Some(identity.producer_id) != retired);
         self.current

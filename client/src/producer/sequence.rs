@@ -42,8 +42,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(5 * 60);
 pub(super) struct Sequence {
     /// The producer id, epoch and sequence for the next new batch; `None` until there is a producer id.
     next: Option<ProducerSequence>,
-    /// The producer id that this partition most recently gave up, because it was fenced, unknown to the cluster or out
-    /// of epochs.
+    /// The last producer id that the producer stopped using for this partition. An id is retired when it is fenced, is
+    /// unknown to the cluster, or has no epochs left.
     retired_id: Option<i64>,
     /// When a batch of this producer epoch was last acknowledged. While this is `None`, the partition's leader may not
     /// know the epoch yet.
@@ -92,8 +92,9 @@ impl Sequence {
 
     /// Prepares the partition's sequence numbers for the next batch, and returns whether a producer id is needed.
     ///
-    /// A new producer epoch starts after a failed batch, or after `SILENCE_MAX` without an acknowledgement. This is
-    /// postponed, and `false` is returned, while a batch is in flight or must be retried with its old sequence number.
+    /// A new producer epoch starts after a failed batch, or after `SILENCE_MAX` without an acknowledgement. The new
+    /// epoch is postponed, and `false` is returned, while a batch is in flight or must be retried with its old sequence
+    /// number.
     pub(super) fn prepare(&mut self, now: Duration, in_flight: &[InFlightBatch], sealed: &mut VecDeque<Batch>) -> bool {
         // Once the partition has seen a new epoch, it rejects any batch of the old epoch that is still in flight.
         if !in_flight.is_empty() || sealed.front().is_some_and(|batch| self.keeps(batch)) {
@@ -124,8 +125,8 @@ impl Sequence {
         }
     }
 
-    /// The producer id that this partition most recently gave up, because it was fenced, unknown to the cluster or out
-    /// of epochs.
+    /// The last producer id that the producer stopped using for this partition. An id is retired when it is fenced, is
+    /// unknown to the cluster, or has no epochs left.
     pub(super) fn retired_id(&self) -> Option<i64> {
         self.retired_id
     }
@@ -160,9 +161,9 @@ impl Sequence {
         self.refused = first(self.refused, position);
     }
 
-    /// Whether a batch that was rejected for a sequence gap is certain never to be written with its current sequence
-    /// number, so that it is safe to renumber. All earlier batches must have completed. `expected` is the sequence
-    /// number that the partition expects.
+    /// Whether a batch can safely be renumbered after it was rejected for a sequence gap. Renumbering is safe if the
+    /// batch can never be written with its current sequence number. All earlier batches must have completed. `expected`
+    /// is the sequence number that the partition expects.
     pub(super) fn can_never_be_written(&self, batch: &Batch, expected: Option<i32>) -> bool {
         let position = batch.position();
         // If the partition expects a higher sequence number, the first batch that it accepted came after this one. The

@@ -161,8 +161,7 @@ pub struct QueueTotals {
     pub compacted: u64,
     /// Records that were deleted from their topic before they were finished.
     pub lost: u64,
-    /// The number of records that the queue gave up on because a seek changed its position before they were
-    /// acknowledged.
+    /// The number of unacknowledged records that the queue skipped because a seek moved the queue to another position.
     pub skipped: u64,
 }
 
@@ -185,8 +184,8 @@ pub struct LongKey {
     pub key: String,
     /// The number of unfinished records with this key.
     pub records: u64,
-    /// The delivery state of the oldest unfinished record with this key, which the key's later records wait for:
-    /// for example `ready`, `leased` (held by a worker) or `delayed` (waiting for a retry).
+    /// The delivery state of this key's oldest unfinished record, for example `ready`, `leased` (held by a worker) or
+    /// `delayed` (waiting for a retry). The key's later records wait for that record.
     pub state: String,
     /// The number of failed deliveries of the oldest record in this key's backlog.
     pub failures: u32,

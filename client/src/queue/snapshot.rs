@@ -36,7 +36,7 @@ impl Client {
     /// Takes a snapshot of a queue.
     ///
     /// # Errors
-    /// Same as [`Client::describe_queue`]. After a retryable error, call it again.
+    /// Same as [`Client::describe_queue`]. After a retryable error, repeat the export.
     pub async fn export_queue(&self, name: &str) -> Result<QueueSnapshot, Error> {
         #[derive(Deserialize)]
         struct Part {

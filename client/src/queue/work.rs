@@ -36,7 +36,7 @@ pub struct Receive {
     pub per_key: usize,
     /// The worker's name, which operators see next to the records that it has leased.
     pub worker: String,
-    /// The receipts of previously received records to acknowledge with this request, which saves a separate request.
+    /// The receipts of records received earlier. This request acknowledges them, so no separate request is needed.
     pub ack: Vec<String>,
 }
 

@@ -156,7 +156,7 @@ impl QueueWorker {
     }
 
     /// Cleans up after a cancelled receive request, which may have leased a record that the worker never saw. Resends
-    /// the request with the same idempotency `key` to get that record, and releases it back to the queue.
+    /// the request with the same idempotency `key` to get that record, and releases the record back to the queue.
     async fn give_back(&self, key: String) -> Result<(), Error> {
         let request = Receive { max_wait: Duration::ZERO, ..self.request.clone() };
         let response = self.client.send(&receive_call(&self.queue, &request, key)?.within(PAUSE_MAX)).await?;

@@ -46,14 +46,14 @@ pub struct Committed {
     /// or `fsync` (synced to disk).
     pub durability: String,
     /// The partitions and offsets of the records written by [`Client::execute`], with one entry for each
-    /// `Step::produce` or `Step::produce_at`. It can be empty if the request was retried and the server lacked the
-    /// memory to keep the original results.
+    /// `Step::produce` or `Step::produce_at`. The list can be empty if the request was retried and the server lacked
+    /// the memory to keep the original results.
     #[serde(default)]
     pub produced: Vec<ProducedPart>,
 }
 
-/// A transaction that spans several requests. If it is dropped while open, it blocks the readers of its partitions
-/// until it times out.
+/// A transaction that spans several requests. If this value is dropped while the transaction is open, readers of its
+/// partitions are blocked until the transaction times out.
 #[derive(Debug)]
 #[must_use = "commit or abort the transaction"]
 pub struct Transaction {
@@ -90,7 +90,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails with `offset-mismatch`, `offset-changed`, `producer-fenced`, or an error of [`Client::produce`]. If
-    /// [`Error::side_effects`] is `Possible`, the whole step may have been committed. Otherwise nothing was.
+    /// [`Error::side_effects`] is `Possible`, the whole step may have been committed. Otherwise nothing was committed.
     pub async fn execute(&self, step: &Step, options: &TransactionOptions) -> Result<Committed, Error> {
         self.execute_with_key(&retry::new_key(), step, options).await
     }
@@ -140,7 +140,7 @@ impl Client {
         Ok(Transaction { client: self.clone(), id: begun.transaction_id, steps: 0, has_unclear_step: false })
     }
 
-    /// Claims a transactional id. This aborts the id's open transaction, and its previous holders get
+    /// Claims a transactional id. This aborts the id's open transaction, and the id's previous holders get
     /// `producer-fenced`.
     ///
     /// # Errors
@@ -167,7 +167,7 @@ impl Transaction {
     ///
     /// # Errors
     /// Fails with `transaction-aborted`. See also [`Client::execute`]. If side effects are possible, or if the call is
-    /// cancelled, write the same step again or abort. A commit fails unless the server has the step.
+    /// cancelled, write the same step again or abort. A commit fails if the server has not received the step.
     pub async fn write(&mut self, step: &Step) -> Result<Vec<ProducedPart>, Error> {
         #[derive(Deserialize)]
         struct Stepped {

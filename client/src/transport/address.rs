@@ -48,8 +48,8 @@ pub(crate) fn is_encrypted(url: &Url) -> bool {
     url.scheme() == "https"
 }
 
-/// Whether the client may connect directly to the address that a `node` advertises. It must not if the configured
-/// `servers` appear to be a proxy, which it would bypass.
+/// Whether the client may connect directly to the address that a `node` advertises. This is not allowed if the
+/// configured `servers` appear to be a proxy, because a direct connection would bypass the proxy.
 ///
 /// A proxy is assumed if a configured address differs from the node's in its use of TLS. Without TLS, a path prefix in
 /// a configured address also indicates a proxy.

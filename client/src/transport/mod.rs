@@ -45,7 +45,7 @@ const RESERVED_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Transport {
     http: reqwest::Client,
     servers: Vec<Url>,
-    /// The index of the server for the next request. It moves to the next server when the current one fails.
+    /// The index of the server for the next request. The index advances when the current server fails.
     current: Arc<AtomicUsize>,
     timeout: Duration,
     /// The highest `Metadata-Version` seen in a response. It is sent with requests, and a node catches up to that

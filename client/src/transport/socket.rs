@@ -1,4 +1,4 @@
-//! A WebSocket connection to a node that renews its token before the token expires.
+//! A WebSocket connection to a node. The connection renews its token before the token expires.
 
 use std::sync::Arc;
 use std::time::Duration;

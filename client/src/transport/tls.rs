@@ -76,8 +76,8 @@ fn parse_own(chain: &[u8], key: &Secret) -> Result<(Vec<CertificateDer<'static>>
 
 /// Accepts certificates signed by a configured CA, and also the configured certificates themselves.
 ///
-/// Web PKI rejects a server certificate that is marked as a CA, as those from `openssl req -x509` are, or whose issuer
-/// is not configured. This verifier accepts both kinds if the user has configured exactly that certificate.
+/// Web PKI rejects a server certificate if its issuer is not configured, or if it is marked as a CA (as by
+/// `openssl req -x509`). This verifier accepts both kinds if the user has configured exactly that certificate.
 #[derive(Debug)]
 struct CustomCaVerifier {
     web_pki: Arc<WebPkiServerVerifier>,
@@ -287,7 +287,7 @@ z3nuVPxebHOr11QCIHGuwxcwCZLjRmFtlS1Iey5ytBGxDno+m6fhlOXHmcDf
         }
     }
 
-    /// A file without certificates is an error, because it would trust nobody.
+    /// A file without certificates is an error, because the client would then trust no server.
     #[test]
     fn files_of_authorities() {
         for (pem, help) in [

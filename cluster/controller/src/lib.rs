@@ -1,7 +1,8 @@
 //! The control plane: Raft for the metadata, and the tasks that make several nodes a cluster.
 //!
 //! A broker knows this crate only through the traits [`MetadataQuorum`] and [`ControllerHandle`]. No record passes
-//! through it, so `make run` compiles it without optimisation (docs/decisions/build-profiles.md).
+//! through this crate, so its speed matters little and `make run` does not optimise it
+//! (docs/decisions/build-profiles.md).
 //!
 //! | module | subject |
 //! |---|---|

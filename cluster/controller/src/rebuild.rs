@@ -1,5 +1,5 @@
-//! Restores lost metadata of a cluster with one node from its partition directories. Topics keep their ids, so that
-//! their partitions still belong to them.
+//! Restores the lost metadata of a single-node cluster from the node's partition directories. Topics keep their ids, so
+//! that the existing partitions still belong to those topics.
 
 use std::sync::Arc;
 

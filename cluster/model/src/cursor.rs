@@ -74,8 +74,8 @@ pub struct Gap {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResumedCursor {
     pub cursor: TopicCursor,
-    /// The offset ranges that the reader had read in the original topic but that the restored topic lacks, because they
-    /// were not in the backup. Their partitions may no longer exist.
+    /// The offset ranges that are missing from the restored topic, although the reader had read them in the original
+    /// topic. They were not in the backup. Their partitions may no longer exist.
     pub gaps: Vec<Gap>,
 }
 
@@ -265,7 +265,8 @@ mod tests {
         assert!(TopicCursor { is_whole: false, is_in_state: false, positions }.encode(TOPIC).len() <= 3_000);
     }
 
-    /// A reader of a log that has never been open is before epoch 0. In epoch 1, it would be ahead of its leader.
+    /// A reader of a log that has never been opened has epoch -1, which must decode as 0. If it decoded as 1, the
+    /// reader would be ahead of the partition's leader.
     #[test]
     fn no_cursor_has_an_epoch_before_the_first() {
         let cursor = |epoch| TopicCursor { is_whole: true, is_in_state: false, positions: vec![position(0, 0, epoch)] };

@@ -47,8 +47,8 @@ impl From<Generation> for (LeaderEpoch, u32) {
     }
 }
 
-/// An offset or leader epoch from a reader's request. A leader compares it with its own log to detect a reader that is
-/// ahead of it.
+/// An offset or leader epoch from a reader's request. The leader compares the value with its own log, to detect a
+/// reader that is ahead of that log.
 #[derive(Debug, Clone, Copy)]
 pub enum Seen {
     Nothing,
@@ -59,8 +59,8 @@ pub enum Seen {
 }
 
 impl Seen {
-    /// Whether the reader is ahead of the leader of `epoch`, whose log ends at `log_end`. This does not prove the
-    /// reader wrong, because that leader may have been replaced.
+    /// Whether the reader is ahead of a leader that is in `epoch` and whose log ends at `log_end`. This does not prove
+    /// the reader wrong, because that leader may have been replaced.
     pub fn is_ahead_of(self, epoch: LeaderEpoch, log_end: Offset) -> bool {
         match self {
             Self::Nothing => false,
@@ -98,8 +98,8 @@ pub struct LogState {
 }
 
 impl LogState {
-    /// A placeholder with all offsets at 0, for a partition whose leader in `epoch` is gone. It never counts as the
-    /// same version of the log as a real state.
+    /// A placeholder with all offsets at 0, for a partition whose leader in `epoch` is gone. A placeholder and a real
+    /// state never count as the same version of the log.
     pub fn unknown(epoch: LeaderEpoch) -> Self {
         let zero = Offset::ZERO;
         Self {
@@ -128,8 +128,8 @@ impl LogState {
     }
 
     /// The offset at which a reader continues after it reached `next` in leader epoch `epoch`. This is normally `next`.
-    /// If the reader was at 100 and a new leader truncated the log to 90, it is 90, because offsets from 90 on now
-    /// belong to different records.
+    /// If the reader was at 100 and a new leader truncated the log to 90, the result is 90, because offsets from 90 on
+    /// now belong to different records.
     pub fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         let later = epoch.and_then(|epoch| self.epochs.iter().find(|(known, _)| *known > epoch));
         next.min(later.map_or(self.log_end, |(_, first)| *first))
@@ -156,8 +156,8 @@ impl LogState {
     }
 }
 
-/// The offsets and leader epochs of several partitions, or for each the error that prevented fetching them. The errors
-/// are omitted when this is sent to another node.
+/// The offsets and leader epochs of several partitions. A partition whose state could not be fetched has an error
+/// instead. The errors are omitted when the value is sent to another node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<(TopicPartition, LogState)>", into = "Vec<(TopicPartition, LogState)>")]
 pub struct LogStates(pub BTreeMap<TopicPartition, Result<LogState, Error>>);
@@ -242,7 +242,7 @@ mod tests {
         }
     }
 
-    /// A reader goes on with a new leader, unless that leader lacks records which could be read.
+    /// A reader continues with a new leader, unless that leader lacks records that were readable before.
     #[test]
     fn readers_never_go_back() {
         let known = log(2, 10, &[0, 4]);

@@ -6,8 +6,8 @@
 //!        └──────────── a marker or the coordinator revokes the guard ─────────┘
 //! ```
 //!
-//! The guard is created before the coordinator is asked, so a marker that arrives before the coordinator's response
-//! still revokes it.
+//! The guard is created before the coordinator is asked, so a marker revokes the guard even if the marker arrives
+//! before the coordinator's response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,8 +22,8 @@ const KEPT_MAX: usize = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KafkaProducer {
     pub producer: ProducerEpoch,
-    /// The transactional id. Permissions are checked against it rather than the producer id, which every reader can
-    /// see.
+    /// The transactional id. Permissions are checked against this id, because the producer id is visible to every
+    /// reader.
     pub name: TransactionalId,
     /// Whether the producer keeps its epoch and sequence numbers from one transaction to the next, as clients did
     /// before KIP-890.

@@ -44,7 +44,8 @@ pub(crate) struct Caller {
 #[derive(Debug)]
 struct State {
     identity: Arc<Identity>,
-    /// Detects a metadata change since the last check without taking a lock, because one request makes several checks.
+    /// Detects whether the metadata has changed since the last permission check. It takes no lock, because one request
+    /// makes several checks.
     metadata: watch::Receiver<VersionedImage>,
     /// The revision of the cluster's users, API keys and ACLs from which `permissions` was computed.
     revision: Revision,

@@ -19,8 +19,8 @@ use tokio::time::{Instant, timeout};
 use crate::coordinator::Coordinators;
 use crate::forward::{Leaders, Retry};
 
-/// How long the sender retries abort markers that also raise the producer epoch. Giving up is safe, because a partition
-/// that misses one later asks the coordinator. All other markers are retried without a time limit.
+/// How long the sender retries abort markers that also raise the producer epoch. Giving up is safe: if a partition
+/// misses such a marker, it asks the coordinator later. All other markers are retried without a time limit.
 const ABORT_WAIT: Duration = Duration::from_secs(1);
 
 /// Delivers transaction markers to partitions on any node.
@@ -50,7 +50,8 @@ impl MarkerSender {
     }
 
     /// Records when the controller fences each node. A fenced node may serve stale reads for a short period after that
-    /// time. A transaction commit that the node may have missed is not reported as visible until the period is over.
+    /// time. If the node may have missed a transaction's commit, the commit is not reported as visible until that
+    /// period ends.
     pub(crate) async fn watch_fences(self) {
         let mut metadata = self.quorum.watch();
         metadata.mark_changed();

@@ -275,7 +275,7 @@ impl Broker {
 
     /// Waits until a metadata change has spread, so that a client can use it through any node. First waits until this
     /// node's partitions have applied metadata `version`. Then waits up to 500 ms for the other online nodes to receive
-    /// it.
+    /// that version.
     pub(crate) async fn spread(&self, version: u64) {
         self.partitions().wait_for_version(version).await;
         if let Some(controller) = self.controller() {

@@ -22,8 +22,8 @@ use crate::peer::message::Kind;
 use crate::replica_manager::{Holds, PartitionRegistry};
 use crate::subscription::FetchContext;
 
-/// The maximum number of attempts to delete the records that a checkpoint has made obsolete in a queue coordinator's
-/// log. An open transaction can block the deletion. If all attempts fail, the records stay until the next checkpoint.
+/// After a checkpoint, a queue coordinator tries at most this many times to delete the obsolete records from its log.
+/// An open transaction can block the deletion. If all attempts fail, the records stay until the next checkpoint.
 const TRIM_ATTEMPTS: usize = 30;
 const TRIM_PAUSE: Duration = Duration::from_secs(1);
 /// How long retention waits for a queue to report which records it still needs. A queue that does not respond in time

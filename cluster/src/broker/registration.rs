@@ -16,7 +16,8 @@ use crate::partition::HAND_OVER_MAX;
 
 /// The pause before a metadata change is proposed to the controller again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The minimum time between two checks for leaderless partitions whose log ends must be reported to the controller.
+/// The node checks whether it must report the log ends of leaderless partitions to the controller. This is the minimum
+/// time between two checks.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// How often a node checks whether it must give up leaderships, for example because a log has failed.
 const RESIGN_INTERVAL: Duration = Duration::from_millis(500);

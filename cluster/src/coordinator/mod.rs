@@ -1,5 +1,5 @@
-//! The runtime of the group, transaction and queue coordinators. It runs a [`StateMachine`] for each partition of the
-//! coordinator's internal topic that this node leads, and routes calls to it from any node.
+//! The runtime of the group, transaction and queue coordinators. For each partition that this node leads in a
+//! coordinator's internal topic, it runs a [`StateMachine`]. Calls from any node are routed to that state machine.
 
 mod task;
 
@@ -177,14 +177,14 @@ impl<M: StateMachine> Coordinators<M> {
     }
 }
 
-/// Whether a replaced coordinator could return this error only because it lacks its successor's state. Clients do not
-/// retry these errors: they give up their membership or their transaction.
+/// Whether this error could be spurious, coming from a replaced coordinator that lacks its successor's state. Clients
+/// do not retry after such an error, but give up their membership or their transaction.
 fn may_be_stale(error: &Error) -> bool {
     use ErrorCode::*;
     matches!(error.code(), UnknownMember | FencedMemberEpoch | OffsetChanged | TransactionNotFound | SequenceGap)
 }
 
-/// Runs one coordinator task for each partition of the internal topic `name` that this node leads.
+/// Runs one coordinator task for each partition that this node leads in the internal topic `name`.
 async fn supervise<M: StateMachine>(
     name: TopicName,
     tasks: watch::Sender<BTreeMap<PartitionIndex, Task<M>>>,

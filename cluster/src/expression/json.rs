@@ -156,7 +156,7 @@ mod tests {
         }
     }
 
-    /// `serde_json::Value` gives a meaning to this name.
+    /// A field name that `serde_json::Value` treats specially is parsed like any other name.
     #[test]
     fn no_name_is_special() {
         let name = "$serde_json::private::RawValue";

@@ -9,8 +9,8 @@ use memchr::memmem::Finder;
 pub(super) enum NeededText {
     Text {
         text: Box<Finder<'static>>,
-        /// Searchers for the quoted JSON field names that lead to the string, such as `"city"` in `value.city ==
-        /// "Bern"`.
+        /// Searchers for the quoted JSON field names on the path to the string. For `value.city == "Bern"`, the only
+        /// name is `"city"`.
         names: Vec<Finder<'static>>,
     },
     All(Vec<Self>),

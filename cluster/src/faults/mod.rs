@@ -52,7 +52,7 @@ pub enum FaultKind {
     DiskFull,
     /// A follower is out of sync and copies nothing, although its leader is online.
     ReplicaStalled,
-    /// Work has waited at least 30 s for capacity in one of the node's resource limits.
+    /// One of the node's resource limits has kept work waiting for at least 30 s.
     LimitExhausted,
     /// The partition cannot be compacted. It can still be read and written.
     CompactionFailed,

@@ -4,7 +4,7 @@
 //! preserves their order. An append is not on any disk while it waits here, so the client gets its response only after
 //! the leader's receipt arrives.
 //!
-//! An append gets a separate queue if an append with a later sequence from the same producer is already queued. The
+//! An append gets a separate queue if the same producer already has an append with a later sequence in the queue. The
 //! leader buffers the later append until the earlier one arrives, so in a single queue each would wait for the other.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -59,7 +59,7 @@ pub(crate) struct AppendQueues {
     /// stays free for appends that other nodes forward to this node.
     all: QueueCapacity,
     /// The part of the forwarding capacity that each leader's appends may use, so that an unresponsive leader cannot
-    /// use it all. All leaderless partitions count as one leader.
+    /// take the whole capacity. All leaderless partitions count as one leader.
     by_leader: Mutex<BTreeMap<Option<NodeId>, QueueCapacity>>,
     bytes_max: usize,
     /// The maximum size of one append, in bytes. Each leader's forwarding limit is at least this large, so that any
@@ -376,8 +376,8 @@ mod tests {
 
     use super::*;
 
-    /// An append that may be written is sent again only if its leader recognises it, and is never reported as not
-    /// written.
+    /// If an append may already have been written, it is sent again only if the leader can detect the duplicate. Such
+    /// an append is never reported as not written.
     #[test]
     fn appends_are_sent_again_only_if_that_is_safe() {
         let absent = || Error::LeaderUnavailable;

@@ -28,8 +28,8 @@ use crate::replica_manager::PartitionRegistry;
 
 /// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
-/// The extra time for which a forwarded request waits for a replaced leader's response. It starts when the old leader
-/// is fenced or its time to transfer the leadership (`HAND_OVER_MAX`) runs out.
+/// How much longer a forwarded request waits for a response from a replaced leader. This wait starts when the old
+/// leader is fenced, or has used up the time allowed for transferring the leadership (`HAND_OVER_MAX`).
 const FORMER_LEADER_WAIT: Duration = Duration::from_millis(250);
 /// How long a node that receives a forwarded request waits to catch up with the sender's metadata version. After that,
 /// it continues with the metadata that it has.
@@ -144,7 +144,7 @@ impl Leaders {
     }
 
     /// Sends a request to a partition's leader, which may be this node. Retries if no leader was available to handle
-    /// it. If `is_repeatable` is set, also retries when the response is lost.
+    /// the request. If `is_repeatable` is set, also retries when the response is lost.
     ///
     /// # Errors
     /// As [`Leaders::of`] and [`Leaders::call_node`].

@@ -25,8 +25,8 @@ use crate::limits::Limit;
 use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::stored::{Batches, ReadRange};
 
-/// How long a read that suspects a stale leader waits for the controller to confirm that this node's metadata is
-/// current.
+/// When a leader may have been replaced, a read asks the controller to confirm that this node's metadata is current.
+/// This is how long the read waits for the response.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a request that asks a leader for its partitions' offsets and leader epochs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);

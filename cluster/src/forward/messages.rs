@@ -92,7 +92,7 @@ pub(crate) enum PartitionCall {
 /// The offset that a follower must have replicated before it may serve this `read_committed` read. All commit and abort
 /// markers for `range` lie below it. `None` for other isolation levels.
 ///
-/// Read `high_watermark` together with the offsets that `range` is based on, or later.
+/// The caller must obtain `high_watermark` no earlier than the offsets from which it computed `range`.
 pub(super) fn markers_end(range: ReadRange, high_watermark: Offset) -> Option<Offset> {
     (range.isolation == Isolation::Committed).then_some(high_watermark)
 }

@@ -112,8 +112,8 @@ mod tests {
         serde_json::from_str::<RemoteError>(&serde_json::to_string(&RemoteError::from(error)).unwrap()).unwrap().into()
     }
 
-    /// A client gets the same error from any node. The exception is a leader that is gone or stopping, which must not
-    /// be reported as the state of the forwarding node.
+    /// A client gets the same error from any node. The exception is an error that says the leader is gone or stopping:
+    /// the client must not take it to mean the forwarding node.
     #[test]
     fn errors_keep_their_meaning() {
         let earliest = Offset::new(3).unwrap();

@@ -42,7 +42,7 @@ impl Work {
 }
 
 impl Gateway {
-    /// Waits for a permit that limits how many requests copy coordinator state, such as a group's offsets, at once.
+    /// Waits for a permit to copy coordinator state, such as a group's offsets. The permits limit concurrent copies.
     /// Hold the permit until the response is built, because the copy can be large.
     ///
     /// # Errors

@@ -14,8 +14,8 @@ use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
-/// The maximum number of unknown producers whose first sequence number a partition remembers while it waits for their
-/// retry. Beyond that, the oldest entry is dropped, and its producer must retry once more.
+/// A partition remembers an unknown producer's first sequence number until the producer retries. This is the maximum
+/// number of such entries. Beyond it, the oldest entry is dropped, and its producer must retry once more.
 const PRODUCERS_MAX: usize = 256;
 /// How long a partition waits for an unknown producer to retry its rejected first batch. After that, the batch is
 /// assumed to be abandoned.
@@ -46,7 +46,8 @@ impl LowestSequence {
 }
 
 impl FirstSequences {
-    /// Records a batch from an unknown producer. Returns whether it is a retry of the lowest sequence seen so far.
+    /// Records a batch from an unknown producer. Returns whether the batch is a retry of the lowest sequence seen so
+    /// far.
     pub(crate) fn note(&self, producer: ProducerSequence, now: Instant) -> bool {
         let mut lowest = self.lowest.lock();
         let Some(known) = lowest.iter_mut().find(|known| known.is_of(producer)) else {

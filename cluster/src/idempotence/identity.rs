@@ -49,8 +49,8 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyScope {
     pub(crate) topic: TopicId,
-    /// The partition count with which the request was routed; `None` for the count with which the topic was created. It
-    /// is part of the key's scope so that a retry can find out which count the first attempt used.
+    /// The partition count with which the request was routed; `None` for the count with which the topic was created.
+    /// The count is part of the key's scope so that a retry can find out which count the first attempt used.
     pub(crate) partitions: Option<u32>,
 }
 

@@ -2,8 +2,8 @@
 //! around this limit by writing to many partitions.
 //!
 //! While the node is below the limit, each partition keeps what its own config allows. Above the limit, each partition
-//! that uses more than an equal part of the limit evicts as many bytes as the node is over, but never shrinks below
-//! that equal part.
+//! that uses more than an equal share of the limit evicts as many bytes as the node has in excess, but never shrinks
+//! below that share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -49,8 +49,8 @@ impl MemoryLimit {
     /// How many bytes of producer state a partition may keep, given that it now holds `used` bytes. There is no cap
     /// while the node is within its memory limit.
     ///
-    /// If the node is N bytes over, the partition must free N bytes. It may always keep its fair part: the limit
-    /// divided by the number of partitions with producer state.
+    /// If the node is N bytes over, the partition must free N bytes. The partition may always keep an equal share: the
+    /// limit divided by the number of partitions with producer state.
     fn allowed(&self, used: usize) -> usize {
         match self.bytes_used.load(Ordering::Relaxed).saturating_sub(self.bytes_max) {
             0 => usize::MAX,
@@ -92,7 +92,7 @@ impl MemoryUsage {
         self.limit.allowed(self.bytes)
     }
 
-    /// Records the partition's usage after it has dropped expired entries. An idle partition must repeat this at
+    /// Records the partition's usage after it has dropped expired entries. An idle partition must call this again at
     /// [`MemoryUsage::next_check`].
     pub(crate) fn update(&mut self, state: &ProducerState, now: Instant) {
         let (producers, keys) = state.counts();

@@ -1,5 +1,5 @@
-//! Assigns producer ids. An id combines a number from a block that the node has claimed with a keyed hash of that
-//! number. The hash keeps clients from guessing each other's ids, and lets the node reject ids from other clusters.
+//! Assigns producer ids. The node reserves a block of numbers, and each id combines one such number with its keyed
+//! hash. The hash keeps clients from guessing each other's ids, and lets the node reject ids from other clusters.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use tokio::time::timeout;
 const BLOCK: u32 = 1_000;
 /// The maximum number of attempts at a metadata change that conflicts with a concurrent change by another node.
 const ATTEMPTS_MAX: usize = 10;
-/// How long a request for a producer id waits behind other requests that are reserving a new block of ids. It then
-/// fails with `NoController`, so that waits do not add up while the controller is down.
+/// How long a request for a producer id waits behind other requests that are reserving a new block of ids. The request
+/// then fails with `NoController`, so that waits do not add up while the controller is down.
 const CLAIM_WAIT: Duration = Duration::from_secs(10);
 
 /// An assigned producer id with its first epoch.

@@ -44,7 +44,7 @@ struct BufferedAppend {
     append: Append,
     gap: SequenceGap,
     until: Instant,
-    /// Pending checks of whether this same request has already been written. They are processed after the append.
+    /// Duplicate checks for the same request as the buffered append. They are processed after the append.
     lookups: Vec<Append>,
 }
 

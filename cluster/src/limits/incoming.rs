@@ -19,7 +19,7 @@ use super::limit::{Limit, PausedPermit, Permit, Permits};
 
 /// A client keeps the memory reserved for its message as long as it sends fast enough to finish within this time.
 const RESERVATION_TIME: Duration = Duration::from_secs(20);
-/// How long even a fast client may stop sending before it loses the memory reserved for the rest of its message.
+/// How long even a fast client may stop sending before losing the memory reserved for the rest of its message.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The sizes in bytes that separate small, medium and large incoming messages. The three classes take turns when they
 /// wait for memory, so that large messages do not delay small ones.
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Incoming {
 enum Stage {
     Unreserved,
     /// The message did not fit into the main memory limit, and is waiting for space in a second limit, the reserve. The
-    /// future is stored here so that it keeps its place in the queue if the caller is cancelled.
+    /// future is stored here so that the message keeps its place in the queue if the caller is cancelled.
     Waiting(BoxFuture<'static, Result<Permit, Error>>),
     Reserved {
         permit: Permit,
@@ -64,8 +64,8 @@ impl Incoming {
         Self { length, received: 0, first: limit.empty_permit(), reserve: reserve.clone(), stage: Stage::Unreserved }
     }
 
-    /// If `most` more bytes fit into the memory limit, calls `read` and counts the bytes that it reports. If they do
-    /// not fit, returns false, and the caller has to [`reserve`](Self::reserve).
+    /// If `most` more bytes fit into the memory limit, calls `read` and counts the bytes that `read` reports.
+    /// Otherwise, returns false, and the caller has to [`reserve`](Self::reserve).
     pub fn try_read(&mut self, most: usize, read: impl FnOnce() -> usize) -> bool {
         match &mut self.stage {
             Stage::Unreserved if self.first.grow(most).is_ok() => {

@@ -32,7 +32,8 @@ struct Inner {
     paused: AtomicUsize,
     /// The enclosing limit, if this is a sub-limit.
     parent: Option<Limit>,
-    /// Lets releases skip the queue's lock while nothing is waiting. Only a top-level limit has waiters.
+    /// Allows a permit to be released without locking the queue while nothing is waiting. Only a top-level limit has
+    /// waiters.
     has_waiters: AtomicBool,
     queue: Mutex<Queue>,
 }
@@ -50,8 +51,8 @@ struct Queue {
 #[derive(Debug)]
 struct Owner {
     sub_limit: Limit,
-    /// When this owner's (such as a user's) current wait for capacity began. It is not reset when one waiter times out,
-    /// so that health checks can see waits longer than a request's timeout.
+    /// When this owner, such as a user, began its current wait for capacity. The time is not reset when one waiter
+    /// times out, so that health checks can see waits longer than a request's timeout.
     since: Instant,
     /// The owner's waiters. Never empty.
     waiters: BTreeMap<Ticket, Waiter>,
@@ -338,8 +339,8 @@ impl Queue {
     }
 
     /// Grants a permit to the next waiter, skipping owners (such as users) that have reached their own limit. Returns
-    /// `None` if that waiter's amount does not fit yet. Smaller requests may not overtake it, because large ones would
-    /// starve.
+    /// `None` if that waiter's amount does not fit yet. Smaller requests may not overtake that waiter, because large
+    /// ones would otherwise starve.
     fn serve_next(&mut self) -> Option<(oneshot::Sender<Permit>, Permit)> {
         let mut full = Vec::new();
         let (place, ticket, amount) = self.owners.iter().enumerate().find_map(|(place, owner)| {
@@ -428,7 +429,7 @@ impl Drop for Permit {
 }
 
 /// A permit whose holder, such as a partly received request, needs more of the same limit before it can finish. Waiters
-/// therefore cannot expect it to be released soon.
+/// therefore cannot expect the permit to be released soon.
 #[derive(Debug)]
 pub(super) struct PausedPermit(Permit);
 
@@ -488,7 +489,8 @@ impl Permits {
     ///
     /// # Errors
     /// [`Error::Overloaded`] at the deadline. [`Error::Internal`] if the work already holds a permit of this kind or a
-    /// later kind. That is checked even when the limit is free, so that any test of the caller finds the mistake.
+    /// later kind. The order of kinds is checked even when the limit is free, so that any test of the caller finds the
+    /// mistake.
     pub async fn wait(&mut self, limit: &Limit, amount: usize, deadline: Instant) -> Result<(), Error> {
         let wanted = limit.0.kind;
         if let Some(held) = self.last_kind().filter(|held| *held >= wanted) {

@@ -62,7 +62,7 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
 pub(crate) struct UserLimits {
     limits: Vec<Limit>,
     /// The state of this user's rate limit on new producer ids. Each id moves this monotonic time 10 ms forward, and
-    /// requests are rejected while it is more than the allowed burst ahead of the current time.
+    /// requests are rejected while this time is ahead of the current time by more than the allowed burst.
     producer_ids_until: Mutex<Duration>,
 }
 

@@ -76,7 +76,8 @@ pub enum MemberChange {
     },
     /// Removes a node that hosts no replicas. If the node is a voter, a learner takes its place.
     Remove { node_id: NodeId },
-    /// Accepts a new metadata store for a node whose store is lost. The node votes again when it has the metadata.
+    /// Accepts a new metadata store for a node whose store is lost. The node votes again once it has copied the
+    /// metadata.
     Replace {
         node_id: NodeId,
         /// The node's new peer address, if it has changed.

@@ -1,5 +1,5 @@
 //! The node lease determines whether this node may serve clients. The lease is valid while a majority of the voters has
-//! recently verified that the node's metadata is current, and that metadata does not fence the node
+//! recently verified that the node's metadata is current, and the node is not fenced in that metadata
 //! (`docs/decisions/node-leases.md`).
 //!
 //! ```text

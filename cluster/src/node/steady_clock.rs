@@ -15,8 +15,8 @@ use tidegate_types::{Clock, Moment, NodeId, Timestamp};
 /// Two clocks that differ by less than this many ms are treated as agreeing.
 const TOLERANCE_MS: u64 = 1_000;
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
-/// The longest wait before a jump of the system clock is trusted. For a smaller jump, the wait equals the jump: a
-/// ten-minute jump is trusted after ten minutes.
+/// The longest wait before a jump of the system clock is trusted. For a jump smaller than this limit, the wait equals
+/// the jump: a ten-minute jump is trusted after ten minutes.
 const PROBATION_MAX: Duration = Duration::from_hours(1);
 /// How long the time last reported by another node is still used to estimate the true time.
 const REPORT_LIFETIME: Duration = Duration::from_hours(24);
@@ -47,13 +47,13 @@ struct State {
     /// The system clock's latest offset from the monotonic clock, and the time since which it has had that offset.
     system: i64,
     system_since: Duration,
-    /// The last trusted offset of the system clock from the monotonic clock. After a clock jump, it keeps its old value
-    /// until the jump has lasted long enough to be believed.
+    /// The last trusted offset of the system clock from the monotonic clock. After a clock jump, this field keeps its
+    /// old value until the jump has lasted long enough to be trusted.
     accepted: i64,
     reports: BTreeMap<NodeId, (ClockBounds, Duration)>,
     agreed: ClockBounds,
     /// The upper limit on the current time that partition logs use, in ms relative to the monotonic clock. Each node
-    /// reports the latest time that it considers possible, and this is the lower median of those reports.
+    /// reports the latest time that it considers possible, and this field is the lower median of those reports.
     latest_for_logs: i64,
     /// How far the cluster's agreed time has recently jumped forward, in ms. It is subtracted when ages are computed.
     stepped_ms: i64,

@@ -35,7 +35,7 @@ pub(crate) struct PartitionContext {
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) limits: Arc<NodeLimits>,
     /// A separate queue for in-sync followers that wait to delete the records below their leader's log start offset.
-    /// These deletions are urgent, because a follower does not fetch while it waits, which delays producers.
+    /// These deletions are urgent, because a waiting follower does not fetch, and so delays producers.
     pub(crate) urgent_trims: Limit,
     /// A counter that rises when a replica on this node becomes leader or follower. It wakes the tasks that wait for
     /// such a role change.

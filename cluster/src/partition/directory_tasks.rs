@@ -21,8 +21,8 @@ const DELAYED_MAX: usize = 64;
 /// How long a file removal waits for other partitions' removals to finish. After that, it proceeds anyway.
 pub(super) const REMOVAL_WAIT: Duration = Duration::from_secs(3_600);
 
-/// Tracks one partition's background file deletion and compaction, so that closing it can wait for them. Clones share
-/// the same state.
+/// Tracks one partition's background file deletion and compaction, so that closing the partition can wait for them.
+/// Clones share the same state.
 #[derive(Debug, Clone)]
 pub(super) struct DirectoryTasks {
     tracker: TaskTracker,

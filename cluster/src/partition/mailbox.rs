@@ -19,8 +19,8 @@ pub(super) struct LogJob {
 
 type RunJob = dyn FnOnce(Option<&mut PartitionLog>) -> Reply + Send;
 
-/// The callback that completes a job. It runs after the partition's offsets are updated, and gets the result of the
-/// sync if there was one.
+/// The callback that completes a job. The callback runs after the partition's offsets are updated, and gets the result
+/// of the sync if there was one.
 pub(super) type Reply = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 impl LogJob {
@@ -79,7 +79,7 @@ impl Message {
 }
 
 /// Waits for a closing partition's background compaction and file deletion. Meanwhile, rejects any messages that these
-/// tasks still send to `inbox`, because they would otherwise wait forever for a reply.
+/// tasks still send to `inbox`, because the tasks would otherwise wait forever for a reply.
 pub(super) async fn finish_tasks(tasks: &DirectoryTasks, inbox: &mut mpsc::Receiver<Message>) {
     let refuse_late = async {
         while let Some(message) = inbox.recv().await {

@@ -97,8 +97,8 @@ pub(crate) struct Partition {
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
     first_sequences: FirstSequences,
-    /// The topic's highest partition count seen by an idempotency key lookup (`find_key`). A lookup with a higher count
-    /// must first wait for the write in progress, which may contain the key.
+    /// The highest partition count of the topic that any idempotency key lookup (`find_key`) has seen. A lookup with a
+    /// higher count must first wait for the write in progress, which may contain the key.
     checked_partitions: AtomicU32,
     context: PartitionContext,
     tasks: DirectoryTasks,
@@ -325,7 +325,8 @@ impl Partition {
     }
 
     /// Looks for an earlier copy of the request with these producer sequences. The lookup goes through the append
-    /// queue, so it also finds a copy that is still being written, and returns once that copy is acknowledged.
+    /// queue, so it also finds a copy that is still being written. The lookup then returns once that copy is
+    /// acknowledged.
     ///
     /// Returns `None` if the partition does not have the whole request.
     ///
@@ -341,8 +342,8 @@ impl Partition {
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
-    /// Searches this partition for the idempotency key `ids`, and returns the one that it finds. This node's metadata
-    /// must already show `partition_count` partitions for the topic.
+    /// Searches this partition for any of the idempotency key ids in `ids`, and returns the id that it finds. This
+    /// node's metadata must already show `partition_count` partitions for the topic.
     ///
     /// After the search, delayed requests that were routed with fewer partitions are rejected with
     /// [`Error::PartitionsAdded`]. A key that was not found therefore cannot appear later.

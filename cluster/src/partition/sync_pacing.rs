@@ -1,8 +1,8 @@
 //! Reduces how often a busy node syncs its journal.
 //!
 //! A sync takes as much CPU time as two small requests. When many appends are in flight, they are waiting for the CPU
-//! anyway, so syncing less often completes them sooner. With few appends in flight, a sync takes longer than the
-//! minimum interval between syncs, so nothing is delayed.
+//! anyway, so saving CPU time with fewer syncs completes them sooner. With few appends in flight, a sync takes longer
+//! than the minimum interval between syncs, so nothing is delayed.
 
 use std::num::NonZeroU32;
 use std::time::Duration;

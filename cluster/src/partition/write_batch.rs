@@ -180,8 +180,8 @@ impl WriteBatch {
 
 const NO_OFFSETS: &str = "cannot append: the partition has no offsets left below the largest possible offset";
 
-/// The total size, up to `max`, of the queued records that will be merged into one batch. It is used to allocate the
-/// batch once, because growing a batch copies it.
+/// The total size, up to `max`, of the queued records that will be merged into one batch. The size is used to allocate
+/// the batch once, because growing a batch copies it.
 fn bytes_to_share(queue: &VecDeque<Append>, max: usize) -> usize {
     let mut total = 0;
     for next in queue {

@@ -83,7 +83,7 @@ pub enum Kind {
     Join,
     /// A node tells the controller that it is alive.
     Heartbeat,
-    /// A node forwards an operator's request to add, remove or replace a node to the controller.
+    /// A node forwards to the controller an operator's request to add, remove or replace a node.
     ChangeMembers,
     /// A node asks for records of the partitions that it follows and that the called node leads.
     Replicate,

@@ -1,8 +1,8 @@
 //! The replication protocol, with which a follower copies the log of a partition's leader.
 //!
 //! A call is a request about one partition. All calls from one node to another share a session. An [`Exchange`] carries
-//! the new calls, and its response returns the results that are ready. The leader keeps a fetch waiting until it has
-//! something new, so idle partitions cause no messages.
+//! the new calls, and its response returns the results that are ready. The leader keeps a fetch waiting until there is
+//! something new to return, so idle partitions cause no messages.
 //!
 //! For flow control, the follower grants credit, the number of batch bytes that the leader may send. The follower
 //! therefore never waits for memory when a response arrives. Results without batches need no credit.
@@ -72,7 +72,8 @@ pub(crate) struct Credit {
 /// previous session and cancels its pending requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SessionId {
-    /// The index of the metadata entry that put the follower's node online. It must match the leader's metadata.
+    /// The index of the metadata entry that put the follower's node online. The index must match the one in the
+    /// leader's metadata.
     pub(crate) online_since: u64,
     /// A counter that the follower increments to start a new session after a replication request has failed.
     pub(crate) number: u64,
@@ -111,7 +112,7 @@ pub(crate) enum ReplicaCall {
         known: KnownOffsets,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         problem: Option<FollowerProblem>,
-        /// The reassignment that was adding this replica when it began to follow.
+        /// The reassignment that was adding this replica when the replica began to follow the leader.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         added_by: Option<u64>,
     },

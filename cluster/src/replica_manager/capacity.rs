@@ -44,8 +44,8 @@ impl ReplicaCounts {
     }
 }
 
-/// A reservation for new replicas, which count against the limits before the metadata lists them. Dropping it releases
-/// the reservation.
+/// A reservation for new replicas, which count against the limits before the metadata lists them. Dropping this value
+/// releases the reservation.
 #[derive(Debug)]
 #[must_use = "the partitions count only as long as this value lives"]
 pub(crate) struct PlannedPartitions<'r> {

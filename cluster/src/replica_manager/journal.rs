@@ -44,7 +44,8 @@ impl PartitionRegistry {
         self.store.journal().status()
     }
 
-    /// Syncs the partition logs whose records keep write-ahead log files from being reused. Returns how many it synced.
+    /// Syncs the partition logs whose records prevent the reuse of the write-ahead log's files. Returns how many it
+    /// synced.
     async fn settle_due(&self) -> usize {
         let mut due = self.store.journal().due().into_iter();
         let mut settled = 0;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct ReplicaLag(HashMap<PartitionId, LagSample>);
 
-/// A past log end offset of the leader that a follower has yet to reach, used to measure the follower's lag in time.
+/// An earlier end offset of the leader's log. A follower has yet to reach it, so it shows the follower's lag in time.
 #[derive(Debug, Clone, Copy)]
 struct LagSample {
     end: Offset,

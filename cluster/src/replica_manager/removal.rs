@@ -1,5 +1,5 @@
-//! Removes the files of logs that are no longer used. Removals are paced, because a disk that discards freed blocks
-//! delays all syncs while it does so.
+//! Removes the files of logs that are no longer used. Removals are paced, because all syncs are delayed while the disk
+//! discards freed blocks.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -134,7 +134,8 @@ impl PartitionRegistry {
     }
 
     /// Verifies the acknowledged records of a log, up to the first damage. The scan stops while the log waits for its
-    /// automatic repair, because a failed sync can tear the unsynced records, and that repair then removes them.
+    /// automatic repair, because a failed sync can leave the unsynced records partly written, and the repair removes
+    /// those records.
     async fn scan(&self, topic: TopicId, partition: &Partition) {
         let end = partition.offsets().high_watermark;
         let mut next = partition.reader().log_start();

@@ -31,7 +31,7 @@ impl PartitionRegistry {
     }
 
     /// Returns the log ends that this node must still report so that the controller can elect leaders. A replica is
-    /// reported only once it has stopped fetching, because its log could otherwise still grow.
+    /// reported only once it has stopped fetching, because until then its log can still grow.
     fn missing_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         let me = self.config.node_id;
         let topics = self.topics.load();

@@ -30,7 +30,8 @@ impl PartitionRegistry {
     }
 
     /// Applies retention every `log.retention.check.interval.ms`, and after every wall clock jump. After a jump, the
-    /// logs save their records' corrected arrival times, which are needed if the node is killed and restarted.
+    /// logs save the corrected arrival times of their records. These times are needed if the node is killed and
+    /// restarted.
     pub(super) async fn run_retention(self: Arc<Self>) {
         let interval = self.config.retention_check_interval;
         let clock = &self.context.clock;

@@ -1,6 +1,6 @@
 //! Detects stalled work: lagging replicas that make no progress, and long waits for a resource limit.
 //!
-//! It looks only at results, and not at the tasks that do the work, because a task that is stuck reports nothing.
+//! The checks look only at results, and not at the tasks that do the work, because a stuck task reports nothing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPLICA_STALL: Duration = Duration::from_secs(60);
 /// A resource limit is reported as exhausted once work has waited this long for capacity.
 const LONG_WAIT: Duration = Duration::from_secs(30);
-/// The health problems that already explain why a replica makes no progress, so that it is not also reported as
+/// The health problems that explain why a replica makes no progress. A replica with one of them is not also reported as
 /// stalled.
 const CAUSES: [FaultKind; 4] =
     [FaultKind::ReplicaDiverged, FaultKind::ReplicaDamaged, FaultKind::PartitionReadOnly, FaultKind::DiskStalled];

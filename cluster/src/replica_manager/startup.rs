@@ -92,7 +92,7 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    /// Waits until the replicas that are already open lead or follow as of metadata `version` or later.
+    /// Waits until each open replica has taken its role, leader or follower, from metadata `version` or later.
     pub(crate) async fn wait_for_open_roles(&self, version: u64) {
         self.wait_for_assignments(version).await;
         for (topic, partition) in self.all_open() {
@@ -102,8 +102,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Warns of partition directories that the metadata does not list. They are kept, because an operator may still
-    /// need their records.
+    /// Warns of partition directories that the metadata does not list. The directories are kept, because an operator
+    /// may still need their records.
     fn check_directories(&self, image: &MetadataImage) -> Result<(), Error> {
         let is_known = |name: &str| {
             let (topic, partition) = name.rsplit_once('-')?;

@@ -99,7 +99,8 @@ pub struct AppendReceipt {
     pub last_offset: Offset,
     /// The timestamp assigned to the records, if the topic uses `LogAppendTime`.
     pub append_time: Option<Timestamp>,
-    /// The topic's durability when the records were written. Its config may have changed since the request arrived.
+    /// The topic's durability when the records were written. The topic's config may have changed since the request
+    /// arrived.
     pub durability: Durability,
     /// Whether this request wrote the records or was a duplicate.
     pub origin: DuplicateStatus,
@@ -178,8 +179,8 @@ pub(crate) struct Append {
     pub(crate) was_buffered: bool,
     /// Whether the producer sends all its batches for this partition on one connection, so that they arrive in order.
     pub(crate) is_in_order: bool,
-    /// The topic's partition count when the records were routed. It is set if adding partitions could send a retry to a
-    /// different partition.
+    /// The topic's partition count when the records were routed. The count is given if adding partitions could send a
+    /// retry to a different partition.
     pub(crate) known_partitions: Option<u32>,
     /// Makes the append conditional: the log must have reached this offset, and must have no record at or after it.
     pub(crate) expected_offset: Option<Offset>,

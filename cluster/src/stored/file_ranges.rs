@@ -27,7 +27,7 @@ impl FileRanges {
         Self { ranges: ranges.into(), bytes }
     }
 
-    /// Counts the sealed segment files that these ranges keep open against the open-file `limit`, and returns their
+    /// These ranges keep sealed segment files open. Counts those files against the open-file `limit`, and returns their
     /// number. They stay counted until the ranges are dropped. The count is capped at half the limit, so that any read
     /// fits on an idle node.
     ///
@@ -44,8 +44,8 @@ impl FileRanges {
         Ok(files)
     }
 
-    /// Counts the active segment's file against the open-file `limit` in advance, because the response may keep it open
-    /// after the segment rolls. All responses that read the same segment share one permit.
+    /// Counts the active segment's file against the open-file `limit` in advance, because the response may keep the
+    /// file open after the segment rolls. All responses that read the same segment share one permit.
     ///
     /// # Errors
     /// [`Error::Overloaded`].

@@ -104,7 +104,7 @@ impl Batches for Bytes {
 }
 
 impl Batches for FileRanges {
-    /// Always 0. The memory use depends on how the files are sent, so the sender accounts for it.
+    /// Always 0. The memory use depends on how the files are sent, so the code that sends them reserves the memory.
     fn memory(_bytes: usize) -> usize {
         0
     }

@@ -98,7 +98,7 @@ impl Chunk {
     }
 }
 
-/// The node's cache of decoded records for queues, and its cached handles for logs that other nodes lead.
+/// The node's cache of decoded records for queues, and its cached handles for logs whose leader is another node.
 #[derive(Debug, Default)]
 pub(crate) struct Chunks(Mutex<Kept>);
 
@@ -143,8 +143,8 @@ impl Chunks {
         }
     }
 
-    /// Drops a cached range of records that no queue worker will need soon. Its size still counts against the cache's
-    /// limit until its turn for eviction comes.
+    /// Drops a cached range of records that no queue worker will need soon. The range's size still counts against the
+    /// cache's limit until the range would have been evicted.
     pub(crate) fn forget(&self, log: LogVersion, end: Offset) {
         let Self(kept) = self;
         kept.lock().chunks.get_mut(&log).and_then(|chunks| chunks.remove(&end));

@@ -27,8 +27,8 @@ pub(crate) struct FetchContext {
 }
 
 impl FetchContext {
-    /// Replaces a read `error` with the real cause if the partition was closed, because its files may have been removed
-    /// during the read.
+    /// If the partition was closed, replaces a read `error` with `LeaderUnavailable`, or `TopicNotFound` if the topic
+    /// is gone. The read may have failed only because the partition's files were removed.
     pub(crate) fn explain(&self, partition: &Log, error: Error) -> Error {
         let topic = &partition.id().topic;
         match partition.watch().has_changed() {

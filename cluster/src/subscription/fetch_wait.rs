@@ -1,5 +1,5 @@
-//! Measures how long a request waits for new records. The client asked for that wait, so it is excluded from the node's
-//! latency.
+//! Measures how long a request waits for new records. The client asked for that wait, so the wait is excluded from the
+//! node's latency.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -36,7 +36,7 @@ impl ReadBound {
     }
 
     /// The offset after the last batch that must be sent to a reader. Nothing between there and [`ReadBound::end`] is
-    /// visible to the reader, so it can skip that range.
+    /// visible to the reader, so the reader can skip that range.
     pub(super) fn batches_end(self, offsets: PartitionOffsets) -> Offset {
         if self == Self::LastStable { offsets.batches_end } else { self.end(offsets) }
     }
@@ -50,10 +50,11 @@ impl ReadBound {
     }
 }
 
-/// How much one read returns, and how long it waits for that.
+/// How much one read returns, and how long it waits for data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchLimits {
-    /// Bytes of stored batches to return, at most. The last batch may exceed it, so that there is at least one.
+    /// Bytes of stored batches to return, at most. The last batch may exceed this limit, so that a read can always
+    /// return at least one batch.
     pub max_bytes: usize,
     /// Bytes of stored batches to wait for, in all partitions together.
     pub min_bytes: usize,
@@ -61,7 +62,7 @@ pub struct FetchLimits {
     pub max_wait: Duration,
     /// The maximum number of offsets that the caller wants from each partition. Batches beyond that many offsets are
     /// normally dropped. They are kept if the wanted offsets have no batch or include a transaction marker, because the
-    /// caller would get too few records.
+    /// caller would otherwise get too few records.
     pub max_offsets: Option<u64>,
 }
 
@@ -83,7 +84,8 @@ pub struct Fetched<T = Bytes> {
     pub high_watermark: Offset,
     /// No transaction is open below this offset.
     pub last_stable: Offset,
-    /// The end of the batches that a `read_committed` reader must receive. It can skip from here to `last_stable`.
+    /// The end of the batches that a `read_committed` reader must receive. The reader can skip from here to
+    /// `last_stable`.
     pub batches_end: Offset,
     /// Which of the partition's end offsets limits this reader.
     pub bound: ReadBound,

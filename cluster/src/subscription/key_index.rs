@@ -29,7 +29,7 @@ pub struct LatestOffsets {
     pub offsets: Vec<Offset>,
     /// The exclusive end of the offset range that this list covers.
     pub end: Offset,
-    /// How far the log was indexed: none of the listed records has a newer record with its key below this offset.
+    /// How far the log was indexed: below this offset, each listed record is the latest one with its key.
     pub indexed_end: Offset,
     _memory: Permit,
 }
@@ -94,7 +94,7 @@ impl KeyIndex {
         Ok(Self { start, end: start, latest: HashMap::new(), memory: memory.admit(size_of::<Self>())?, bytes_max })
     }
 
-    /// Adds batches that were read from `end` up to `next`. Returns false if the index became full before that.
+    /// Adds the batches of the offset range `end..next`. Returns false if the index became full before reaching `next`.
     ///
     /// # Errors
     /// A batch is damaged. The index ends before the damage.
@@ -155,8 +155,8 @@ mod tests {
     use crate::limits::LimitKind;
 
     proptest! {
-        /// A reader that applies the latest records part by part has the state of one that applies all, however small
-        /// an index is.
+        /// However small an index is, applying the latest records part by part gives the same state as applying every
+        /// record.
         #[test]
         fn parts_give_the_same_state(
             log in prop::collection::vec((0..8_u8, any::<bool>()), 1..60),

@@ -40,8 +40,8 @@ pub struct LogVersion {
     bound: ReadBound,
 }
 
-/// A read handle for a partition's log. It becomes invalid when a record that it could read may have been replaced, for
-/// example after a log truncation. Cheap to clone.
+/// A read handle for a partition's log. The handle becomes invalid after any change that may have replaced readable
+/// records, such as a log truncation. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct LogHandle {
     partition: Log,
@@ -118,11 +118,12 @@ impl LogHandle {
         LogPosition { topic, partition, next_offset, epoch, tombstone_horizon }
     }
 
-    /// The offset after the last tombstone that compaction has removed. A reader compares it with its position after
-    /// each read, to detect missed deletions.
+    /// The offset after the last tombstone that compaction has removed. After each read, a reader compares this offset
+    /// with its own position, to detect missed deletions.
     ///
     /// # Errors
-    /// [`Error::TopicRestoring`] during a restore, or if a restore has left offset gaps since this handle was opened.
+    /// [`Error::TopicRestoring`] during a restore, or if a restore has created offset gaps after this handle was
+    /// opened.
     pub fn tombstone_horizon(&self) -> Result<Offset, Error> {
         let image = &self.context.metadata.borrow().image;
         let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.id == self.version.topic);
@@ -155,7 +156,7 @@ impl LogHandle {
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the position has a newer leader epoch than this node knows, or [`Error::Cursor`]
-    /// if there is no other node that could know that epoch.
+    /// if, in addition, there is no other node that could know that epoch.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
         if self.partition.is_behind(Seen::Epoch(position.epoch)) {
             self.readable()?;
@@ -176,7 +177,7 @@ impl LogHandle {
     /// high watermark.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the log has another version now.
+    /// [`Error::LeaderUnavailable`] if the log's version has changed since this handle was opened.
     pub fn readable(&self) -> Result<Range<Offset>, Error> {
         let start = self.partition.log_start();
         let offsets = self.partition.offsets();
@@ -231,7 +232,7 @@ impl LogHandle {
         self.partition.count_read(records, bytes);
     }
 
-    /// Replaces `error` by [`Error::TopicNotFound`] if the topic was deleted, even if another one has its name now.
+    /// Replaces `error` by [`Error::TopicNotFound`] if the topic was deleted, even if a new topic has the same name.
     pub fn explain(&self, error: Error) -> Error {
         let name = self.id().topic.as_str();
         let exists =

@@ -106,7 +106,7 @@ impl Subscription {
         })
     }
 
-    /// Derives the partition to read first from the current offsets, so that it varies from one request to the next. If
+    /// Uses the current offsets to choose which partition is read first, so that the choice varies between requests. If
     /// every request started with the same partition, a backlog there would starve the others.
     pub(crate) fn begin_by_offsets(mut self) -> Self {
         let mut hasher = DefaultHasher::new();

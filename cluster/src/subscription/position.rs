@@ -68,7 +68,7 @@ pub struct OffsetLookup {
     pub is_end_known: bool,
     /// The epoch of the partition's leader.
     pub leader_epoch: LeaderEpoch,
-    /// The offset that was asked for, with the timestamp of its record if there is one. `None` if no record fits, or
+    /// The offset that was asked for, with the timestamp of its record if there is one. `None` if no record matches, or
     /// nothing was asked.
     pub answer: Option<(Offset, Option<Timestamp>)>,
 }
@@ -107,8 +107,8 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
 }
 
 impl StartPosition {
-    /// Returns the offset that a reader has evidently already reached, given that it asks to start here. It is used to
-    /// detect a stale leader, whose log ends before that offset.
+    /// Returns the offset that a reader must already have reached if it asks for this start position. A leader whose
+    /// log ends before that offset is stale.
     pub(crate) fn seen(self) -> Seen {
         if let Self::Offset(offset) = self { Seen::Offset(offset) } else { Seen::Nothing }
     }

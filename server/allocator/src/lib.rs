@@ -1,7 +1,7 @@
 //! The binary's memory allocator.
 //!
-//! It is a crate of its own because every allocation runs code of the crate that declares it, and `make run` compiles
-//! `tidegate-server` without optimisation.
+//! Every allocation runs code from the crate that declares the allocator. Declaring it in `tidegate-server` would make
+//! allocations slow, because `make run` compiles that crate without optimisation.
 
 // RocksDB and the request path allocate from many threads at once. The system's allocator would block them.
 #[global_allocator]

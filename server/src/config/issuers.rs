@@ -1,4 +1,4 @@
-//! The settings for JWT identity providers. Each provider has its own set of keys, named `auth.jwt.<name>.…`.
+//! The settings for JWT identity providers. Each provider has its own set of configs, named `auth.jwt.<name>.…`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -63,7 +63,7 @@ fn names<'k>(keys: impl Iterator<Item = &'k str>) -> BTreeSet<&'k str> {
     keys.filter_map(|key| Some(key.strip_prefix(START)?.split_once('.')?.0)).collect()
 }
 
-/// All configs of each identity provider that the `given` config names mention, with their definitions and defaults.
+/// Finds the identity providers named in `given`, and returns all their configs with definitions and defaults.
 pub(super) fn keys<'k>(given: impl Iterator<Item = &'k str>) -> Vec<(String, &'static Definition, String)> {
     let of =
         |name| ISSUER_DEFINITIONS.iter().map(move |d| (d.name.replace(NAME, name), d, d.default.replace(NAME, name)));

@@ -1,7 +1,7 @@
 //! Loads and validates a node's configuration. Flags override environment variables, which override the file.
 //!
-//! An unknown key or an invalid value is an error; all errors are reported together. Keys that only Kafka has are named
-//! in a warning.
+//! An unknown key or an invalid value is an error; all errors are reported together. Keys that exist only in Kafka
+//! cause a warning.
 //!
 //! | where | shape |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! Reads the configuration from the file, the environment and the flags. A later source wins, and every value keeps its
-//! source.
+//! Reads the configuration from the file, the environment and the flags. A later source wins, and the source of each
+//! value is recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -73,15 +73,15 @@ const OTHER_VARIABLES: &[&str] = &[
     "TIDEGATE_VENV",
 ];
 
-/// Environment variables that are named after a flag of `tidegate serve`, each with the config that it sets.
+/// Maps environment variables to the configs they set. Each variable is named after a flag of `tidegate serve`.
 const FLAG_VARIABLES: &[(&str, &str)] = &[
     ("TIDEGATE_DATA_DIR", "log.dirs"),
     ("TIDEGATE_JOIN", "controller.quorum.bootstrap.servers"),
     ("TIDEGATE_LISTEN", "listeners"),
 ];
 
-/// Whether Kubernetes has set the variable for a service, such as `tidegate-client`. Each container gets these for all
-/// services of its namespace
+/// Whether Kubernetes has set the variable for a service, such as `tidegate-client`. Each container gets such variables
+/// for all services in its namespace
 /// (<https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>).
 fn is_of_service(variable: &str, value: &str) -> bool {
     let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| word.eq_ignore_ascii_case(protocol));

@@ -30,7 +30,7 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// The private key.
     pub key: PathBuf,
-    /// The CA certificates for verifying the certificate of a client or another node, if one is requested.
+    /// The CA certificates that verify clients or other nodes, if the listener asks them for a certificate.
     pub authorities: Option<PathBuf>,
     /// How often the TLS files are checked for changes, so that they can be reloaded.
     pub reload_interval: Duration,

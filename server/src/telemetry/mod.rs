@@ -45,8 +45,8 @@ pub fn log_to_stderr(config: &Config) {
     };
 }
 
-/// Adds `openraft=off` to the filter, unless it names `openraft`. That Raft library logs every step, and an error for
-/// each request to a node that is down. The node itself logs what an operator needs.
+/// Adds `openraft=off` to the filter, unless the filter already names `openraft`. That Raft library logs every step,
+/// and logs an error for each request to an unreachable node. The node itself logs what an operator needs.
 fn directives(log_level: &str) -> String {
     if log_level.contains("openraft") { log_level.to_owned() } else { format!("openraft=off,{log_level}") }
 }

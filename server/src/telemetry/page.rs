@@ -1,8 +1,8 @@
 //! The text of `/metrics`: the recorder's counts, and values that are read from the node and the system at each
 //! request.
 //!
-//! Per-topic series are written here, because the recorder would keep them after their topic is deleted. Every family
-//! of [`metric::DEFINITIONS`] exists from the start: a family without values has its `HELP` and `TYPE` lines.
+//! Per-topic series bypass the recorder, because it would keep them after their topic is deleted. Every family of
+//! [`metric::DEFINITIONS`] exists from the start: a family without values has its `HELP` and `TYPE` lines.
 
 use std::collections::HashSet;
 use std::fmt::{Display, Write as _};

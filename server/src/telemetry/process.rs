@@ -47,7 +47,7 @@ fn kilobytes(status: &str, field: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Sizes are found by name. A missing field is not 0.
+    /// Sizes are found by name. A missing field is not reported as 0.
     #[test]
     fn sizes() {
         let status = "Name:\ttidegate\nVmPeak:\t  900 kB\nVmSize:\t  800 kB\nVmRSS:\t   56 kB\nThreads:\t8\n";

@@ -12,7 +12,8 @@ use crate::io::Io;
 use crate::segment::batch_scan::scan;
 use crate::segment::manifest;
 
-/// Finishes or undoes the interrupted compaction in a log's directory. It may itself be interrupted and repeated.
+/// Finishes or undoes the interrupted compaction in a log's directory. This function can safely be interrupted and run
+/// again.
 pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Error> {
     let names: Vec<_> =
         io.list(directory).map_err(Error::io("list", directory))?.into_iter().filter(|entry| !entry.is_dir).collect();
@@ -41,7 +42,8 @@ pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Er
 /// Checks the offset range, `base` to `end`, of the segment that an interrupted compaction left at `path`. Fails if the
 /// range reaches into the active segment or ends in the middle of an old segment.
 ///
-/// No CRC covers offsets. Without this check, one flipped bit could make the segment replace all later segments.
+/// Offsets are not protected by a CRC. Without this check, one flipped bit could make the segment replace all later
+/// segments.
 fn check_covered(
     io: &dyn Io,
     directory: &Path,
@@ -66,7 +68,7 @@ fn check_covered(
     }
 }
 
-/// Removes the segments that a compacted segment replaces from `segment-checkpoint`, the list of synced segments.
+/// Updates `segment-checkpoint`, the list of synced segments, to omit those that a compacted segment replaces.
 fn forget(io: &dyn Io, directory: &Path, base: Offset, end: Offset) -> Result<(), Error> {
     let known = manifest::read(io, directory)?;
     let left: Vec<_> = known.iter().copied().filter(|known| !(base..end).contains(&known.base)).collect();

@@ -2,7 +2,8 @@
 //!
 //! A slot holds the offset and a 128-bit hash of the key, not the key itself. The hash function (SipHash-1-3) is seeded
 //! randomly for each run, so clients cannot choose record keys that collide. A full map of the default size holds
-//! 5,000,000 keys, among which a collision occurs once in 10^25 runs. The older of the two records would then be lost.
+//! 5,000,000 keys, among which a collision occurs once in 10^25 runs. Of two records whose keys collide, the older
+//! would be lost.
 
 use std::hash::Hasher as _;
 

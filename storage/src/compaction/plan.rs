@@ -14,8 +14,8 @@ pub struct CompactionPolicy {
     pub dirty_ratio_min: f64,
     /// `min.compaction.lag.ms`: how long after its last append a segment becomes eligible for compaction.
     pub lag_ms_min: i64,
-    /// `max.compaction.lag.ms`: when the first append to the oldest dirty segment is older than this, the log is
-    /// compacted, whatever its dirty ratio is.
+    /// `max.compaction.lag.ms`: the log is compacted, whatever its dirty ratio, once this time has passed since the
+    /// first append to the oldest dirty segment.
     pub lag_ms_max: i64,
     /// `delete.retention.ms`: how long tombstones stay after they were first compacted.
     pub delete_retention_ms: i64,
@@ -149,7 +149,7 @@ mod tests {
     }
 
     /// Segments of 40 bytes at the offsets 0, 10, 20 and 30, and the active one at 40. Their last appends came at 100,
-    /// 200, 300, 400 and 500 ms, the first ones 50 ms earlier.
+    /// 200, 300, 400 and 500 ms. Each segment's first append came 50 ms before its last.
     fn five() -> Vec<SegmentSummary> {
         let arrivals = |n: i64| Arrivals { first: n * 100 + 50, last: n * 100 + 100 };
         (0..5)
@@ -212,7 +212,7 @@ mod tests {
     }
 
     proptest! {
-        /// Groups follow one another without a gap, and each fits into a segment unless it has only one.
+        /// Groups follow one another without a gap, and each group of several segments fits into one segment.
         #[test]
         fn groups_fit(sizes in proptest::collection::vec((1_u64..3_000_000_000, 0_u64..150), 1..30)) {
             let mut base = 0;

@@ -16,7 +16,7 @@ const SAVED: Duration = Duration::from_secs(1);
 pub(crate) struct RateLimiter {
     stop: Arc<AtomicBool>,
     bytes_per_second: u64,
-    /// The time until which the compaction run must wait for the bytes counted so far to be within the rate limit.
+    /// The compaction run must wait until this time, so that its I/O so far does not exceed the rate limit.
     paid_at: Cell<Instant>,
 }
 
@@ -54,7 +54,8 @@ impl RateLimiter {
 mod tests {
     use super::*;
 
-    /// A run takes at least as long as the limit requires, for any sizes of reads, and does not wait without a limit.
+    /// A run takes at least as long as the limit requires, for any sizes of reads, and never waits if there is no
+    /// limit.
     #[test]
     fn bytes_take_their_time() {
         let pace = RateLimiter::new(Arc::default(), 1_000_000);

@@ -83,8 +83,8 @@ pub(crate) enum RewriteResult {
     Stopped,
 }
 
-/// Compacts the adjacent segments in `group` into one segment. A failed attempt leaves a file that the next attempt or
-/// the next startup removes.
+/// Compacts the adjacent segments in `group` into one segment. A failed attempt leaves a temporary file behind. The
+/// next attempt or the next startup removes it.
 pub(crate) fn rewrite(
     LogDirectory { disk, directory }: &LogDirectory,
     group: &[Arc<Segment>],

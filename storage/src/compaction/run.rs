@@ -122,8 +122,8 @@ impl Compactor {
             && self.tombstones_due.load(Ordering::Relaxed) < now.millis()
     }
 
-    /// The offset up to which the log is compacted. All values deleted by tombstones below this offset have been
-    /// removed.
+    /// The offset up to which the log is compacted. For each tombstone below this offset, the key's earlier values have
+    /// been removed.
     pub fn compacted_end(&self) -> Offset {
         self.first_dirty(&facts(&self.shared.segments.load()))
     }

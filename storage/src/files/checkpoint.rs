@@ -24,10 +24,11 @@ pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 
 /// The topic name under which an offset checkpoint file stores its own checksum. That entry comes last, and its offset
-/// field holds the CRC-32C of the other entries' lines. Without it, one damaged digit could delete records.
+/// field holds the CRC-32C of the other entries' lines. Without the checksum, one damaged digit in an offset could make
+/// the node delete records.
 ///
-/// A file without this entry is accepted, because other programs may remove it. [`RECOVERY_POINT`] never has one,
-/// because its offsets are checked against the logs.
+/// A file without this entry is accepted, because other programs may remove it. [`RECOVERY_POINT`] never has a
+/// checksum, because its offsets are checked against the logs.
 const CHECKSUM: &str = "__checksum";
 
 /// The name of the checkpoint file that stores the offset up to which each partition has been compacted.
@@ -326,7 +327,7 @@ mod tests {
         }
     }
 
-    /// A first dirty offset that is too high would let compaction drop a tombstone without its value.
+    /// A first dirty offset that is too high would let compaction drop a tombstone but keep the value that it deletes.
     #[test]
     fn a_wrong_digit_is_not_believed() {
         let disk: Arc<dyn Io> = Arc::new(Faulty::new());

@@ -109,7 +109,8 @@ fn listed(names: &[&str]) -> String {
 }
 
 /// Whether other users of the machine can read the data directory and the metadata, which contains the cluster's
-/// secret. A node creates both with access for its own user only, but does not change the mode of existing directories.
+/// secret. A node creates both directories with access for its own user only, but does not change the mode of existing
+/// directories.
 pub fn is_open_to_others(io: &dyn Io, root: &Path) -> bool {
     let can_enter = |path: &Path| io.mode(path).is_ok_and(|mode| mode & 0o001 != 0);
     can_enter(root) && can_enter(&root.join("metadata"))
@@ -132,7 +133,7 @@ mod tests {
     use super::*;
     use crate::io::Faulty;
 
-    /// A node accepts an empty directory and its own, and no other one. The check writes nothing.
+    /// A node accepts only an empty directory or its own data directory. The check writes nothing.
     #[test]
     fn foreign_directories_are_refused() {
         let root = Path::new("/data");

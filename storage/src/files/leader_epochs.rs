@@ -9,8 +9,8 @@
 //! ```
 //!
 //! A leader saves its epoch before it writes a record, so the file also has epochs without records. If the file is
-//! lost, the epochs are read from the batches. The file has no checksum, so replicas compare it with the batches before
-//! they rely on it.
+//! lost, the epochs are read from the batches. The file has no checksum, so replicas check the file against the batches
+//! before relying on it.
 
 use std::path::Path;
 

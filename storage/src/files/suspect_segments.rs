@@ -27,7 +27,7 @@ use crate::io::{File, Io};
 pub(crate) const MARKER: &str = "sync-failed";
 
 /// The directories of the logs in which a sync has failed. The last segment of each must be rewritten to a new file. A
-/// marker file records the same fact, but a failing disk may not accept that file, so the set is kept in memory too.
+/// marker file records the same fact, but creating the marker can fail on a bad disk, so the set is kept in memory too.
 #[derive(Debug, Default)]
 pub(crate) struct SuspectSegments(Mutex<BTreeSet<PathBuf>>);
 
@@ -158,7 +158,7 @@ impl RewrittenSegment {
     /// Replaces the segment with the copy.
     ///
     /// # Errors
-    /// [`Error::Io`]. Either file may then have the name; both hold the same records.
+    /// [`Error::Io`]. The segment's name may then refer to either the original or the copy; both hold the same records.
     pub(crate) fn install(&self, io: &dyn Io, directory: &Path, base: Offset) -> Result<(), Error> {
         io.rename(&self.path, &directory.join(file_name(base, "log"))).map_err(Error::io("rename", &self.path))?;
         io.sync_dir(directory).map_err(Error::io("sync directory", directory))

@@ -38,8 +38,8 @@ pub struct CheckResult {
     pub summary: Summary,
 }
 
-/// Checks a partition's directory once. Verifies the CRC and records of every batch, that an uncompacted log has no
-/// offset gaps, and that the partition's other files and the data directory's checkpoints agree with the batches.
+/// Checks a partition's directory once. Verifies the CRC and records of every batch. An uncompacted log must have no
+/// offset gaps. The partition's other files and the data directory's checkpoints must agree with the batches.
 ///
 /// # Errors
 /// [`Error::Io`]. Damage is not an error, but a finding in the summary.

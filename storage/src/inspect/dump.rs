@@ -125,8 +125,8 @@ pub enum DumpEntry {
     Property { key: String, value: String },
 }
 
-/// Whether `path` has the name of something that [`show`] can decode: an index, a checkpoint, another auxiliary file,
-/// or the directory of the journal (write-ahead log).
+/// Whether, judging by its name, `path` is something that [`show`] can decode: an index, a checkpoint, another
+/// auxiliary file, or the directory of the journal (write-ahead log).
 pub fn is_small_file(path: &Path) -> bool {
     format_of(path).is_some() || path.ends_with(journal::DIRECTORY)
 }

@@ -18,8 +18,8 @@ use crate::journal::{DIRECTORY, Journal};
 pub(super) struct JournalCheck {
     /// Whether the journal (write-ahead log) has any batches that recovery would replay.
     pub(super) has_groups: bool,
-    /// An informational finding for each log whose last segment lacks records that are in the journal, keyed by the
-    /// log's directory.
+    /// Informational findings, keyed by log directory. Each says that the journal has records that are missing from the
+    /// log's last segment.
     lacking: BTreeMap<PathBuf, Finding>,
     pub(super) damage: Vec<Finding>,
 }
@@ -36,8 +36,8 @@ impl JournalCheck {
         self.lacking.len()
     }
 
-    /// Records `error` as a finding if it indicates damage to the journal (write-ahead log) or a log. Returns any other
-    /// error.
+    /// Records `error` as a finding if it indicates damage to the journal (write-ahead log) or to a partition's log.
+    /// Returns any other error.
     fn add(&mut self, error: Error, root: &Path) -> Result<(), Error> {
         self.damage.push(match error {
             Error::Corrupt { path, position, reason } => Finding::damage(Kind::Journal, path, position, reason),

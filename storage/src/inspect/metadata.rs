@@ -1,5 +1,5 @@
 //! Rebuilds lost metadata: discovers the topics from the partition directories, and prepares a directory for the new
-//! metadata store. The `cluster` crate writes its contents.
+//! metadata store. The `cluster` crate writes the store's contents.
 //!
 //! ```text
 //!   inspect   lock the directory, read the names and partition.metadata      nothing changes
@@ -56,8 +56,8 @@ pub struct LostMetadata {
     _lock: Box<dyn Lock>,
 }
 
-/// Opens the metadata store of a stopped node. Also returns a lock on the data directory, which keeps the node from
-/// starting while it is held.
+/// Opens the metadata store of a stopped node. Also returns a lock on the data directory; the node cannot start until
+/// that lock is released.
 ///
 /// # Errors
 /// [`Error::Directory`] if there is no metadata or a node is using the directory; otherwise as for [`KvStore::open`].

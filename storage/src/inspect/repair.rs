@@ -238,7 +238,7 @@ impl RepairRun<'_> {
     }
 
     /// Returns the directory in which the repair saves original files. Its name cannot be mistaken for a partition's,
-    /// and startup does not remove it.
+    /// and startup does not remove the directory.
     fn aside(&mut self) -> Result<PathBuf, Error> {
         if let Some(aside) = &self.aside {
             return Ok(aside.clone());
@@ -309,8 +309,8 @@ impl RepairRun<'_> {
         manifest::write(self.io(), &self.plan.directory, &all)
     }
 
-    /// Sets the partition's entry in an offset checkpoint. A damaged checkpoint is skipped, because it is rebuilt later
-    /// from all logs.
+    /// Sets the partition's entry in an offset checkpoint. A damaged checkpoint file is skipped, because the whole file
+    /// is rebuilt later from all logs.
     fn note(&self, name: &str, offset: Offset) -> Result<(), Error> {
         let path = self.repair.root.join(name);
         let Some(tp) = partition_of(&self.plan.directory) else { return Ok(()) };

@@ -32,8 +32,8 @@ use crate::transactions::OpenTransaction;
 pub enum RepairAction {
     /// Write records from the journal (write-ahead log) into the segments that lack them, as recovery does.
     ReplayJournal,
-    /// Remove all records from the journal (write-ahead log), so that a later replay cannot write them over a repaired
-    /// log.
+    /// Remove all records from the journal (write-ahead log), so that a later replay cannot overwrite a repaired log
+    /// with them.
     EmptyJournal,
     /// Copy a file to the directory in which the repair saves original files.
     Copy { file: PathBuf },
@@ -158,9 +158,9 @@ pub struct RepairPlan {
     pub actions: Vec<RepairAction>,
     /// The range of records that the log will no longer have after the repair.
     pub lost: Option<DataLoss>,
-    /// The transactions that will have records but no commit or abort marker in the repaired log. If one of them has
-    /// already ended, the node aborts it in this partition. A committed transaction can therefore lose its records here
-    /// and keep them in other partitions.
+    /// The transactions that will have records but no commit or abort marker in the repaired log. If such a transaction
+    /// has already been committed or aborted, the node aborts it in this partition. A committed transaction can
+    /// therefore lose its records here and keep them in other partitions.
     pub unfinished: Vec<OpenTransaction>,
     /// The number of bytes that the repair removes from the log and saves in a separate directory.
     pub aside_bytes: u64,
@@ -186,7 +186,7 @@ pub(super) struct RebuiltIndex {
 #[derive(Debug, Default)]
 struct Parts<'a> {
     kept: Vec<&'a SegmentCheck>,
-    /// The last segment that the repair keeps, if the repair truncates it because of damage.
+    /// The damaged segment that the repair truncates, if any. It is the last segment that is kept.
     cut: Option<&'a SegmentCheck>,
     duplicates: Vec<&'a SegmentCheck>,
     /// Segments after the new end of the log.

@@ -1,8 +1,8 @@
 //! Frees the disk blocks of large deleted files gradually, so that a deletion does not stall syncs.
 //!
-//! A file system frees a file when its last name and its last handle are gone. If the disk discards freed blocks, all
-//! syncs wait until that is done. Truncating the file in steps does the same work, but lets syncs run between the
-//! steps.
+//! A file system frees a file when its last name and its last handle are gone. If freed blocks are discarded (TRIM),
+//! all syncs wait until the discard is done. Truncating the file in steps does the same work, but lets syncs run
+//! between the steps.
 //!
 //! Every handle that [`super::RealIo`] opens holds a shared lock, so a handle that can take the exclusive lock is the
 //! file's last handle.
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
     use crate::io::{Io, RealIo};
 
-    /// Creates a large file. The returned handle holds no lock, so it can watch the file shrink.
+    /// Creates a large file. The returned handle holds no lock, so it does not keep the file from shrinking.
     fn observed(path: &Path) -> File {
         let file = File::create_new(path).unwrap();
         file.set_len(3 * step_bytes()).unwrap();

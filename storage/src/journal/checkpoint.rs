@@ -1,4 +1,4 @@
-//! The file `journal/checkpoint` records which part of the journal (write-ahead log) recovery must replay. It is
+//! The file `journal/checkpoint` records which part of the journal (write-ahead log) recovery must replay. The file is
 //! replaced atomically. A frame is one write to the journal, and a group holds the batches of one log in a frame.
 //!
 //! ```text

@@ -13,8 +13,8 @@ use crate::error::is_unreadable;
 use crate::files::segment_files::remove_if_there;
 use crate::io::{File, Io, read_exact_at};
 
-/// The buffer with which a new journal file is filled with zeros. It is small because Linux caches a larger write in
-/// larger units, which makes each later small write and sync slower.
+/// The buffer with which a new journal file is filled with zeros. It is small because Linux caches large writes in
+/// large units of memory, and those units slow down each later small write and sync.
 const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 /// How many bytes are written between two syncs while a new journal file is filled with zeros. Syncing a whole file at
 /// once would delay the syncs of records.
@@ -123,7 +123,7 @@ pub(crate) fn read_frames(
 }
 
 /// Reads one frame (journal write) into `buffer`, from the start of the byte range `within`. Ignores a frame whose
-/// sequence number is below `next`, because it is left over from before the file was reused.
+/// sequence number is below `next`, because such a frame is left over from before the file was reused.
 fn read_frame(
     file: &dyn File,
     within: Range<u64>,

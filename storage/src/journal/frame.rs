@@ -1,5 +1,5 @@
-//! The binary format of a journal frame. A frame holds everything that one journal sync makes durable, as *groups* of
-//! consecutive batches from one log each. All numbers are big-endian.
+//! The binary format of a journal frame. A frame holds everything that one journal sync makes durable, divided into
+//! *groups*. A group consists of consecutive batches from one log. All numbers are big-endian.
 //!
 //! ```text
 //! head    magic 8 | journal id 16 | number 8 | groups 4 | bytes of the batches 4

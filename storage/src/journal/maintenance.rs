@@ -48,7 +48,7 @@ impl Journal {
     }
 
     /// Stops accepting writes, and empties the journal (write-ahead log) if all its batches are also synced in their
-    /// segments. Returns whether it is empty.
+    /// segments. Returns whether the journal is empty.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -114,8 +114,8 @@ impl Journal {
         prepare(self.io.as_ref(), &path, bytes, || self.is_stopped.load(Ordering::Relaxed))
     }
 
-    /// Frees for reuse the journal files whose batches are all synced in their segments, by advancing the journal's
-    /// checkpoint past them.
+    /// Advances the journal's checkpoint past each journal file whose batches are all synced in their segments, so that
+    /// the file can be reused.
     fn free_files(&self) -> Result<(), Error> {
         let mut checkpoint = self.checkpoint.lock();
         let start = self.change(|state| {

@@ -3,7 +3,7 @@
 //! An append is first written to its segment. Its batches are then copied into the journal as a *group*. The groups of
 //! several logs form one *frame*, and only the journal is synced. A log is *settled* once its segment is synced too, so
 //! that it no longer depends on the journal. At startup, before any log is opened, a *replay* writes the groups into
-//! the segments that lack them. It skips groups that have been *voided*, that is, marked as obsolete.
+//! the segments that lack them. The replay skips groups that have been *voided*, that is, marked as obsolete.
 //! `docs/decisions/durability.md` has the reasons and the measurements.
 //!
 //! | rule | why |
@@ -55,8 +55,8 @@ pub const DIRECTORY: &str = "journal";
 /// syncing the segment.
 pub(crate) const GROUP_BYTES_MAX: u64 = 64 << 10;
 
-/// Consecutive batches of one log that have been written to their segment but are not yet durable. The journal
-/// (write-ahead log) stores them as one unit.
+/// Consecutive batches of one log, already written to their segment but not yet durable. The journal (write-ahead log)
+/// stores them as one unit.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) entry: Entry,
@@ -149,8 +149,8 @@ impl Journal {
         }
     }
 
-    /// Writes batches to the journal (write-ahead log) in one write, and syncs it. Each of `groups` holds the batches
-    /// of one log. The groups are taken in order, for as long as they fit.
+    /// Writes batches to the journal (write-ahead log) in one write, and syncs the journal. Each of `groups` holds the
+    /// batches of one log. The groups are taken in order, for as long as they fit.
     ///
     /// Returns how many groups are now durable. This is 0 if the first group is too large, or the journal is full or
     /// closed. A failed write may still have reached the disk, so the logs in that write are also marked as having

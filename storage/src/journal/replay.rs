@@ -18,8 +18,8 @@ use crate::files::segment_files::{file_name, parse_file_name};
 use crate::files::suspect_segments::SuspectSegments;
 use crate::io::{File, Io, read_exact_at};
 
-/// The maximum number of bytes of one log that a journal replay buffers before it compares them with the segment and
-/// writes them.
+/// The maximum number of bytes that a journal replay buffers for one log. The buffered bytes are then compared with the
+/// segment and written.
 const RUN_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of bytes that a replay buffers for all logs together.
 const WAITING_BYTES_MAX: usize = 16 << 20;
@@ -44,7 +44,7 @@ pub(crate) struct Target {
     pub(crate) file: Arc<dyn File>,
     /// The offset after the last batch replayed from the journal.
     pub(crate) end: Offset,
-    /// The position of the first byte that the journal has but the segment file lacked.
+    /// The position of the first byte that was in the journal but missing from the segment file.
     pub(crate) first_missing: Option<u64>,
     base: Offset,
     mode: Mode,
@@ -150,8 +150,8 @@ impl Target {
         Ok(found)
     }
 
-    /// Writes the buffered batches to the segment. A file that already contains them is left untouched, because
-    /// retention estimates the age of records from the file's modification time.
+    /// Writes the buffered batches to the segment. A file that already contains them is left untouched, because a write
+    /// would change its modification time, from which retention estimates the age of records.
     fn write_run(&mut self) -> Result<(), Error> {
         let position = self.run_position;
         let run = std::mem::take(&mut self.run);

@@ -184,7 +184,7 @@ mod tests {
     const NODE: NodeId = NodeId::new(1);
     const ID: Uuid = Uuid::from_u128(7);
 
-    /// A store keeps its id, whatever id is given later.
+    /// A store keeps its id, even if it is later opened with a different `new_store_id`.
     #[test]
     fn the_store_id_is_kept() {
         let directory = tempfile::tempdir().unwrap();
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(KvStore::open(&path, NODE, Uuid::from_u128(8)).unwrap().store_id(), ID);
     }
 
-    /// A node cannot open the store of another node, which has that node's vote.
+    /// A node cannot open another node's store, because the store holds the other node's Raft vote.
     #[test]
     fn another_nodes_store_is_refused() {
         let directory = tempfile::tempdir().unwrap();

@@ -135,8 +135,8 @@ impl KvStore {
         self.get(&KeyKind::StoreGenerations.only())
     }
 
-    /// Saves the position of the last committed Raft entry, or removes it if `committed` is `None`. It only makes the
-    /// next startup faster, so this does not wait for the disk.
+    /// Saves the position of the last committed Raft entry, or removes it if `committed` is `None`. The saved position
+    /// only makes the next startup faster, so the write is not synced.
     ///
     /// # Errors
     /// [`Error::Kv`].

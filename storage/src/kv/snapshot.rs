@@ -1,4 +1,4 @@
-//! Stores the latest metadata snapshot. It is sent to nodes that need Raft log entries that have already been purged.
+//! Stores the latest metadata snapshot. A node receives it if the Raft log entries it needs have been purged.
 
 use super::keys::KeyKind;
 use super::{KvStore, SyncMode, WriteBatch};

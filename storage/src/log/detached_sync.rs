@@ -94,7 +94,7 @@ impl PartitionLog {
     }
 
     /// Syncs the log if appending `incoming_bytes` would leave more than `UNSYNCED_BYTES_MAX` bytes unsynced. After a
-    /// crash, recovery would mistake a longer incomplete write for corruption.
+    /// crash, recovery would mistake an incomplete write longer than that limit for corruption.
     pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
         let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
         if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX {

@@ -10,7 +10,7 @@ use tidegate_types::{Offset, TopicPartition};
 /// The written and synced end offsets of one log. They remain available after the log is closed.
 ///
 /// Offsets are capped at these values just before they are written to a checkpoint file. This prevents a concurrent
-/// truncation from leaving a recovery point beyond the log's end, which recovery would reject.
+/// truncation from leaving a recovery point beyond the log's end, a state that recovery would reject.
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds {
     written: AtomicU64,
@@ -50,8 +50,8 @@ impl AllLogEnds {
         self.lock().retain(|tp, _| is_kept(tp));
     }
 
-    /// Lowers each offset that is about to be checkpointed to its log's current end, in case the log has been truncated
-    /// since the offset was collected. `end` chooses between the log's written end and its synced end.
+    /// Caps each offset at its log's current end just before the offset is checkpointed, in case the log has been
+    /// truncated since the offset was collected. `end` chooses between the log's written end and its synced end.
     pub(crate) fn bounded<'a>(
         &self,
         offsets: &'a BTreeMap<TopicPartition, Offset>,

@@ -90,8 +90,8 @@ impl PartitionLog {
         self.journal.is_unsettled = false;
     }
 
-    /// Makes recovery ignore the batches that this log has in the journal (write-ahead log), so that recovery cannot
-    /// bring back truncated records. The active segment must be synced.
+    /// Makes recovery ignore this log's batches in the journal (write-ahead log), so that truncated records cannot
+    /// reappear. The active segment must be synced.
     ///
     /// # Errors
     /// [`Error::Io`].

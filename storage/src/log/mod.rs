@@ -125,8 +125,8 @@ pub struct PartitionLog {
     poisoned: Option<String>,
 }
 
-/// The number of bytes after which a log again saves, in `segment-checkpoint`, how much of its active segment is
-/// synced. Recovery skips the saved part, so after the process is killed it scans little more than this amount per log.
+/// Each time the active segment has grown by this many bytes, the log saves its synced length in `segment-checkpoint`.
+/// Recovery skips that part, so after the process is killed, recovery scans little more than this amount per log.
 const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
 
 /// Tracks the batches that a log has written, or is about to write, to the journal (write-ahead log).
@@ -159,7 +159,7 @@ impl JournalUse {
 struct ProducerFiles {
     /// The offset of the latest producer state file (`.idempotency`), which covers all batches below that offset.
     saved: Option<Offset>,
-    /// Whether the producer state has changed without an append, so that recovery could not rebuild all of it.
+    /// Whether the producer state has changed without an append. Recovery cannot rebuild such a change from the log.
     is_outdated: bool,
     /// The bytes appended to the log since the producer state file (`.idempotency`) was written.
     bytes_since_saved: u64,
@@ -434,8 +434,8 @@ impl PartitionLog {
     }
 
     /// Makes the log reject further writes after a failed write or sync. Returns the error for the caller, which says
-    /// that the records may have been written. This holds even for a full disk, which the kernel may report only at the
-    /// sync.
+    /// that the records may have been written. It says so even if the disk is full, because the kernel may report a
+    /// full disk only at the sync.
     fn poison(&mut self, error: &Error) -> Error {
         self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
         self.close_to_writes(error)

@@ -105,8 +105,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Moves the producer state that a finished truncation has set aside into a regular state file. If that fails, the
-    /// next startup tries again. The log must be synced.
+    /// After a truncation has finished, moves the producer state from `truncation-producers` into a regular state file.
+    /// If that fails, the next startup tries again. The log must be synced.
     pub(super) fn retire_producers_set_aside(&mut self) {
         if self.producer_files.is_set_aside && self.save_producers_again() {
             let _ = self.remove_producers_set_aside();
@@ -123,7 +123,8 @@ impl PartitionLog {
     }
 
     /// Saves the producer state at a segment roll. To limit I/O, the save is skipped until the log has grown by the
-    /// size of the state file. It is never skipped if all of the log's records are deleted. The log must be synced.
+    /// size of the state file. The save is never skipped if all of the log's records have been deleted. The log must be
+    /// synced.
     pub(super) fn save_producers_at_roll(&mut self) {
         if self.log_start() == self.log_end {
             // All records of the segment are deleted already, so the next startup removes it.
@@ -152,7 +153,7 @@ impl PartitionLog {
         self.save_producers()
     }
 
-    /// Saves the producer state as of the log end offset. Returns whether it is on disk. The log must be synced.
+    /// Saves the producer state as of the log end offset. Returns whether the state is on disk. The log must be synced.
     pub(super) fn save_producers(&mut self) -> bool {
         self.try_save_producers().is_ok()
     }

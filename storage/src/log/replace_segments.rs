@@ -13,8 +13,8 @@ use crate::producer_state::kafka_snapshot;
 use crate::segment::list::SegmentList;
 use crate::segment::{IndexFiles, Segment};
 
-/// Segments that a compacted one has replaced. Their files stay until [`ReplacedSegments::finish`], or until the next
-/// startup.
+/// The old segments that were replaced by a compacted segment. Their files stay until [`ReplacedSegments::finish`], or
+/// until the next startup.
 #[derive(Debug)]
 #[must_use = "the files of replaced segments have to be removed, on a thread that may block"]
 pub struct ReplacedSegments {

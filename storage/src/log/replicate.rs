@@ -8,8 +8,8 @@
 //! ([`PartitionLog::begin_at`]).
 //!
 //! Compaction removes batches from the leader's log, which leaves offset gaps. The follower fills each gap with a batch
-//! without records, so its active segment never has gaps. A gap there can then be treated as damage. No CRC covers
-//! offsets, so a CRC check would not find such damage.
+//! without records, so its active segment never has gaps. A gap in the active segment therefore reveals a damaged
+//! offset. A CRC check would not find that damage, because no CRC covers offsets.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -20,8 +20,8 @@ use super::PartitionLog;
 use crate::Error;
 use crate::transactions::{end_of, missing_offsets};
 
-/// The maximum number of already handled offset gaps that a follower remembers. A gap in the leader's compacted log can
-/// make the follower truncate and fetch again. The follower remembers the gap so as not to do that twice.
+/// The maximum number of offset gaps that a follower remembers. A gap in the leader's compacted log can make the
+/// follower truncate and fetch again. The follower remembers the gap so as not to truncate twice for it.
 const PASSED_GAPS_MAX: usize = 1024;
 
 impl PartitionLog {

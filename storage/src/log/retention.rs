@@ -2,7 +2,7 @@
 //! and a trim (advancing the log start offset) deletes them.
 //!
 //! A segment is deleted if any of these applies:
-//! - It ends before the log start offset, which a trim has advanced.
+//! - It ends before the log start offset, because a trim has advanced that offset.
 //! - Its last append is older than `retention.ms`, plus the extra time of a [`RetentionHold`] if one applies.
 //! - The log would still have at least `retention.bytes` without it.
 //!

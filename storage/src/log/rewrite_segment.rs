@@ -150,7 +150,7 @@ impl PartitionLog {
     }
 
     /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log.
-    /// With `keeps_known`, the state in memory also counts for the remaining offsets, because the files may be
+    /// With `keeps_known`, the state in memory is also used for the offsets that remain, because the state files may be
     /// unreadable, or may never have been saved.
     pub(super) fn reload_producers(&mut self, keeps_known: bool, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));

@@ -155,8 +155,8 @@ impl PartitionLog {
     }
 }
 
-/// Reads a segment's aborted transaction index (`.txnindex`), and adds to `aborted` the leading entries that the saved
-/// checksum `sum` covers. Returns the file's length, or `None` if the checksum does not match.
+/// Reads a segment's aborted transaction index (`.txnindex`), and adds its entries to `aborted`, as far as the saved
+/// checksum `sum` covers them. Returns the file's length, or `None` if the checksum does not match.
 fn read_index(
     io: &dyn Io,
     path: &Path,
@@ -265,7 +265,7 @@ impl Replay {
 }
 
 /// Returns whether a transaction marker commits or aborts, or `None` for any other batch. Checks a marker's CRC. Also
-/// checks the CRC of a batch that closely resembles a marker, so that a flipped bit cannot hide one.
+/// checks the CRC of a batch that closely resembles a marker, so that a flipped bit cannot hide a marker.
 fn outcome_of(header: &BatchHeader, front: &[u8]) -> Result<Option<Outcome>, String> {
     let may_be_marker = header.is_control() || header.is_transactional() && header.producer().is_none();
     if !may_be_marker {

@@ -29,8 +29,8 @@ struct KeptPart {
 }
 
 impl PartitionLog {
-    /// Removes all records at or above `end`. If `end` lies within a batch, the whole batch is removed. A last leader
-    /// epoch that has no records is dropped, even if there are no records to remove.
+    /// Removes all records at or above `end`. If `end` lies within a batch, the whole batch is removed. If the last
+    /// leader epoch has no records, that epoch is dropped, even when there are no records to remove.
     ///
     /// Blocks until the truncation is durable and the files are removed. A concurrent read sees the log either before
     /// or after the truncation. A running compaction is cancelled.

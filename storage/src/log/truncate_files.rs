@@ -19,9 +19,9 @@
 //! No record is appended before step 8. The file has four lines: the version, the log's new end, base offset and bytes
 //! of the last remaining segment (or `-` if no record remains), and the CRC-32C of the lines above.
 //!
-//! Steps 5 and 7 can remove the only file that has the producer state of deleted batches. The state below the new end
-//! is therefore written to `truncation-producers` before step 1. That file is removed after step 8, once the state is
-//! in a regular file again.
+//! Steps 5 and 7 can remove the only file that still holds the producer state for batches deleted earlier. The state
+//! below the new end is therefore written to `truncation-producers` before step 1. `truncation-producers` is removed
+//! after step 8, once the state is in a regular file again.
 
 use std::path::Path;
 

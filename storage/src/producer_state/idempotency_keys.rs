@@ -22,15 +22,15 @@ pub struct IdempotencyConfig {
 /// A remembered idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IdempotencyEntry {
-    /// A hash of the idempotency key, which is stored as the producer id in batch headers.
+    /// A hash of the idempotency key. Batch headers store this hash as the producer id.
     pub id: i64,
-    /// A 31-bit hash of the request body, stored as the sequence in batch headers. It tells a retry from a reuse of the
-    /// key for other records.
+    /// A 31-bit hash of the request body, stored as the sequence in batch headers. The hash distinguishes a retry from
+    /// a request that reuses the key for other records.
     pub sequence: i32,
     /// The offset of the first record that was written with this key.
     pub offset: Offset,
-    /// When the records with this idempotency key arrived, in ms since 1970-01-01 UTC. It is stored in 44 bits, which
-    /// last until the year 2527.
+    /// When the records with this idempotency key arrived, in ms since 1970-01-01 UTC. The time is stored in 44 bits,
+    /// which is enough until the year 2527.
     pub arrival: i64,
 }
 

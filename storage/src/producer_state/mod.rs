@@ -1,6 +1,6 @@
-//! The producers and idempotency keys that a partition remembers in order to detect duplicates when clients retry. This
-//! state can be derived from the log's batch headers. It is also saved in files next to the log, so that recovery does
-//! not have to read all headers.
+//! A partition remembers producers and idempotency keys in order to detect duplicates when clients retry. This state
+//! can be derived from the log's batch headers. It is also saved in files next to the log, so that recovery does not
+//! have to read all headers.
 //!
 //! ```text
 //!              check ──> DuplicateCheck             note(header), after the write
@@ -78,8 +78,8 @@ pub struct ProducerDescription {
     pub open_from: Option<Offset>,
 }
 
-/// When producer state is rebuilt from batch headers: whether all of a producer's earlier batches have been seen, or
-/// some may have been removed from the log.
+/// Whether the producer state, when rebuilt from batch headers, has seen all of a producer's earlier batches. Some of
+/// them may have been removed from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HistoryCoverage {
     /// The producer state has seen every earlier batch that the producer wrote to this partition.
@@ -184,7 +184,7 @@ impl ProducerState {
         self.sequences.fill_up(entries);
     }
 
-    /// Adds the idempotency keys and producers of `other` that this state lacks, if their offsets are below `end`.
+    /// Copies idempotency keys and producers from `other`, if this state lacks them and their offsets are below `end`.
     /// Returns whether any were added. Transactions are not merged, because they are derived from this log alone.
     pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
         let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);

@@ -124,7 +124,7 @@ impl ProducerEntry {
         }
     }
 
-    /// The entry without its batches from offset `end` on.
+    /// Returns the entry after removing its batches at or above offset `end`.
     pub(super) fn below(mut self, end: Offset) -> Self {
         while self.last().is_some_and(|batch| batch.offset >= end) {
             self.count -= 1;

@@ -12,8 +12,8 @@ use crate::Error;
 use crate::segment::list::after_gap;
 use crate::transactions::{AbortedBatches, AbortedList, AbortedTransaction, OpenTransaction, StableEnds, end_of};
 
-/// The maximum number of segment byte ranges that one read-committed fetch of a partition returns. It is limited
-/// because the list of ranges stays in memory until the client has read them.
+/// The maximum number of segment byte ranges that one read-committed fetch of a partition returns. The number is
+/// limited because the ranges stay in memory until the client has read their batches.
 const RANGES_MAX: usize = 1024;
 /// The number of offsets whose batch headers are held in memory at a time, while [`LogReader::tail`] searches backwards
 /// for a log's last N records.
@@ -36,8 +36,8 @@ impl LogReader {
     /// Returns how far read-committed readers can read at `high_watermark`: the last stable offset, and the offset
     /// after the last record that they can see. Both lie between the log start offset and `high_watermark`.
     ///
-    /// If `high_watermark` is behind the checkpointed one, transactions that ended between the two may count as
-    /// finished.
+    /// If `high_watermark` is behind the checkpointed high watermark, transactions that ended between the two may count
+    /// as finished.
     pub fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let ends = self.shared.transactions.read().stable_ends(high_watermark);
         let start = self.log_start().min(high_watermark);
@@ -232,7 +232,7 @@ mod tests {
     use crate::segment::arrivals::LogClock;
     use crate::segment::list::SegmentList;
 
-    /// A repair can remove the batches between the search for their range and the search for the aborted ones.
+    /// A repair can remove batches after a read has found their range, but before it looks for aborted batches there.
     #[test]
     fn offsets_beyond_the_end_of_the_log_are_not_skipped_as_aborted() {
         let clock = LogClock::new(Moment { wall: Timestamp::from_millis(0), monotonic: Duration::ZERO });

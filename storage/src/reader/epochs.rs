@@ -31,7 +31,7 @@ impl LogReader {
     /// Checks batches that were read from this log: their CRCs, and their leader epochs, which no CRC covers.
     ///
     /// # Errors
-    /// [`Error::Corrupt`]. Its position is the segment's start, and its reason has the offset.
+    /// [`Error::Corrupt`]. The error gives the segment's start as the position, and names the offset in its reason.
     pub fn verify(&self, batches: &Bytes) -> Result<(), Error> {
         self.check_each(batches, |batch| {
             batch.verify().map_err(|error| error.to_string())?;

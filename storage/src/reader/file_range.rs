@@ -38,10 +38,10 @@ pub struct FileRange {
 
 type Guard = Arc<dyn Any + Send + Sync>;
 
-/// To estimate whether a file range is in the page cache, one page is probed in every this many bytes. Each probe costs
-/// a system call. Sparse probes are enough because pages are cached and evicted in long runs.
+/// The distance in bytes between the pages that are probed to estimate whether a file range is in the page cache. Each
+/// probe costs a system call. Sparse probes are enough because pages are cached and evicted in long runs.
 const SAMPLE_BYTES: usize = 128 << 10;
-/// Bytes after a range that the disk is asked to read ahead.
+/// How many bytes past the end of a range the operating system is asked to read ahead.
 const AHEAD_BYTES: u64 = 4 << 20;
 /// The size of a temporary read buffer. It is used to load a file range into the page cache, and to read neighbouring
 /// ranges with one system call.
@@ -59,8 +59,8 @@ impl FileRange {
         ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].active.is_none()).count()
     }
 
-    /// Counts the former active segment files that stay open only because one of `ranges` refers to them. Their logs
-    /// have closed them since the ranges were created.
+    /// Counts the former active segment files that stay open only because one of `ranges` refers to them. The logs have
+    /// closed these files after the ranges were created.
     pub fn released_files<'r>(ranges: impl Iterator<Item = &'r Self>) -> usize {
         let mut released = Vec::from_iter(ranges.filter_map(|range| range.active.as_ref()));
         released.retain(|segment| segment.strong_count() == 0);
@@ -68,8 +68,8 @@ impl FileRange {
         released.len()
     }
 
-    /// Returns a copy of the range that keeps `guard`, such as a permit for an open file, alive until the copy, and
-    /// every range split from it, is dropped.
+    /// Returns a copy of the range that holds `guard`, such as a permit for an open file. The guard is released once
+    /// the copy and all ranges split from the copy have been dropped.
     #[must_use]
     pub fn keeping(&self, guard: Guard) -> Self {
         Self { guard: Some(guard), ..self.clone() }
@@ -135,7 +135,7 @@ impl FileRange {
         Arc::ptr_eq(&self.file, &other.file)
     }
 
-    /// Merges `next` into this range if it directly follows in the same file. Returns whether it was merged.
+    /// Merges `next` into this range if `next` directly follows it in the same file. Returns whether they were merged.
     pub(super) fn join(&mut self, next: &Self) -> bool {
         let follows = self.shares_file_with(next) && self.position + self.bytes == next.position;
         if follows {
@@ -178,7 +178,7 @@ impl FileRange {
     }
 
     /// Extends this range to the end of `next` if `next` comes later in the same file and the result spans at most 128
-    /// KiB. Returns whether it was extended.
+    /// KiB. Returns whether this range was extended.
     fn reach(&mut self, next: &Self) -> bool {
         let end = next.position + next.bytes;
         let is_near = Arc::ptr_eq(&self.file, &next.file)

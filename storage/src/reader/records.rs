@@ -1,5 +1,5 @@
-//! Locates batches for clients that advance their position only when they receive records. Batches that have no record
-//! or marker in the requested range are omitted.
+//! Locates batches for clients that advance their position only when they receive records. A batch is omitted if it has
+//! no record or transaction marker in the requested range.
 
 use std::ops::{ControlFlow, Range};
 
@@ -16,8 +16,8 @@ use crate::transactions::{AbortedBatches, AbortedList, end_of};
 /// The maximum number of segment byte ranges that `locate_records` returns for one partition. It is small because a
 /// fetch response can cover thousands of partitions.
 const RANGES_MAX: usize = 128;
-/// How many offsets past its first batch `locate_records` searches for non-empty batches. The search is limited because
-/// it cannot be cancelled.
+/// How far `locate_records` searches for non-empty batches, in offsets past the first batch. The search is limited
+/// because it cannot be cancelled.
 const OFFSETS_MAX: u64 = 1 << 16;
 
 impl LogReader {

@@ -10,7 +10,7 @@ use crate::segment::Segment;
 /// How many extra bytes a read fetches, because the index is sparse and the requested batch may begin this far after
 /// the nearest index entry.
 pub(crate) const SCAN_BYTES: u64 = 8 << 10;
-/// The size above which a read first looks at a single batch header. The sparse offset index may point to a batch
+/// A read larger than this size first looks at a single batch header. The sparse offset index may point to a batch
 /// before the requested one, and the header lets the read skip that batch instead of copying it.
 const LARGE_READ_BYTES: u64 = 32 << 10;
 

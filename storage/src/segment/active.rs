@@ -40,8 +40,8 @@ pub(crate) struct ActiveSegment {
 /// How many zero bytes a small append writes after its batches, to preallocate space for the next appends. On ext4, a
 /// sync takes nearly twice as long if the write before it had to extend the file.
 pub(crate) const PREPARE_BYTES: u64 = 256 << 10;
-/// The largest append that also preallocates space by writing zeros after its batches. For larger appends, the zeros
-/// would double the amount written.
+/// Appends of up to this size also preallocate space by writing zeros after their batches. For larger appends, the
+/// zeros would double the amount written.
 const PREPARED_WRITE_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the file's length, including preallocated zeros, after a write of `[begin, end)`. `prepared` is where the
@@ -255,7 +255,7 @@ impl ActiveSegment {
     }
 
     /// Writes `.index` and `.timeindex`. Returns the `segment-checkpoint` entry that describes the segment up to offset
-    /// `end`, to which it must be synced.
+    /// `end`. The segment must be synced up to that offset.
     pub(crate) fn write_indexes(&self, io: &dyn Io, end: Offset) -> Result<ManifestEntry, Error> {
         let (entry, indexes) = self.indexes(end);
         indexes.write(io, &self.shared.path)?;

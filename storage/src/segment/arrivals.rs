@@ -10,9 +10,9 @@
 //! shows by how much ([`LogClock`]). A jump never makes a segment older: after a forward jump, all arrival times move
 //! forward by the same amount; after a backward jump, only those that would lie in the future move.
 //!
-//! Two clock errors cannot be detected. A clock that is far ahead from startup until retention runs looks like a
-//! machine that was off for a long time. And if the clock is ahead when records arrive and is corrected while the node
-//! is stopped, those records are kept longer by the size of the error.
+//! Two clock errors cannot be detected. If the clock is far ahead at startup and still is when retention runs, the
+//! machine appears to have been off for a long time. And if the clock is ahead when records arrive and is corrected
+//! while the node is stopped, those records are kept longer by the size of the error.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -99,9 +99,9 @@ pub(crate) struct ArrivalHints {
 }
 
 impl ArrivalHints {
-    /// Estimates the times of the segment's first and last append from the file's modification time. That time can be
-    /// too early in a file extracted from an archive. Known append times and the records' timestamps are therefore used
-    /// as lower bounds for the last append.
+    /// Estimates the times of the segment's first and last append from the file's modification time. The modification
+    /// time can be too early if the file was extracted from an archive. Known append times and the records' timestamps
+    /// are therefore used as lower bounds for the last append.
     pub(crate) fn arrivals(self, now: i64) -> Arrivals {
         let made = |timestamp: &i64| *timestamp <= now;
         let floor = Some(self.max_timestamp).filter(made).unwrap_or(i64::MIN).max(self.before).max(self.known.last);

@@ -91,7 +91,7 @@ impl FreeSpaceGuard {
         Ok(())
     }
 
-    /// Whether the disk has space for `bytes` more bytes of records. If so, they are deducted from the estimated free
+    /// Whether the disk has space for `bytes` more bytes of records. If so, `bytes` is deducted from the estimated free
     /// space.
     ///
     /// # Errors
@@ -157,7 +157,7 @@ impl FreeSpaceGuard {
         found.free.saturating_sub(self.kept.min(found.total / KEPT_PART))
     }
 
-    /// Stops rejecting records for a full disk once the `free` bytes reach the threshold in `wanted`.
+    /// Accepts records again after the disk was full, once `free` reaches the threshold in `wanted`.
     fn note_room(&self, free: u64) {
         if free >= self.wanted.load(Ordering::Relaxed) {
             self.note_full(false);

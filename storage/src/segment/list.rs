@@ -19,8 +19,8 @@ use crate::transactions::{AbortedList, SharedTransactions};
 #[derive(Debug)]
 pub(crate) struct SegmentList {
     pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
-    /// The log start offset, which may lie within the first segment. The writer raises it before it removes segments
-    /// from the list, so a reader that sees the shorter list also sees the new value.
+    /// The log start offset, which may lie within the first segment. The writer raises this offset before removing
+    /// segments from the list, so a reader that sees the shorter list also sees the new value.
     log_start: AtomicU64,
     /// The log's leader epochs. The writer adds an epoch before that epoch's first record. Epochs of deleted records
     /// may still be listed.
@@ -87,17 +87,17 @@ impl SegmentList {
         }
     }
 
-    /// Takes a snapshot of which transactions are aborted. A reader must take it before loading the segment list. In
-    /// the opposite order, compaction could drop an aborted transaction in between, and the reader would mistake its
-    /// batches in the old segments for committed ones.
+    /// Takes a snapshot of which transactions are aborted. A reader must take this snapshot before loading the segment
+    /// list. In the opposite order, compaction could drop an aborted transaction in between, and the reader would
+    /// mistake its batches in the old segments for committed ones.
     pub(crate) fn outcomes(&self) -> Outcomes {
         let transactions = self.transactions.read();
         let aborted = transactions.aborted.clone();
         Outcomes { aborted, decided_end: transactions.decided_end(), generation: transactions.generation }
     }
 
-    /// Runs `read` with a snapshot of which transactions are aborted. Retries it if a concurrent truncation makes it
-    /// fail, or if the log's transaction state was replaced meanwhile.
+    /// Runs `read` with a snapshot of which transactions are aborted. Retries `read` if it fails because of a
+    /// concurrent truncation, or if the log's transaction state was replaced meanwhile.
     pub(crate) fn read_decided<T>(&self, read: impl Fn(&Outcomes) -> Result<T, Error>) -> Result<T, Error> {
         loop {
             let outcomes = self.outcomes();

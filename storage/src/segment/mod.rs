@@ -45,8 +45,8 @@ pub(crate) struct Segment {
     bytes: AtomicU64,
     /// The largest timestamp of the batches; `i64::MIN` without a batch.
     max_timestamp: AtomicI64,
-    /// The offset from which the segment is known to have a record at every offset, with no gaps from compaction. Only
-    /// batches that this process has written or scanned during recovery count.
+    /// The offset from which the segment is known to have a record at every offset, with no gaps from compaction. This
+    /// is known only for batches that this process has written, or has scanned during recovery.
     dense_from: AtomicU64,
     /// The times of the segment's first and last append, which retention uses. Only the log's writer changes them.
     pub(crate) arrivals: SharedArrivals,
@@ -67,8 +67,8 @@ struct Sealed {
     sums: Option<IndexChecksums>,
     may_have_gaps: bool,
     key: CacheKey,
-    /// Keeps the segment's file open while compaction replaces it, because opening it by name could return the new
-    /// file.
+    /// Keeps the segment's old file open while compaction replaces that file, because opening the segment by name could
+    /// return the new file.
     pinned: ArcSwapOption<OpenSegment>,
 }
 

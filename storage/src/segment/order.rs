@@ -47,7 +47,7 @@ pub(crate) fn check_synced_bytes(length: u64, known: &ManifestEntry) -> Result<(
     }
 }
 
-/// Checks that the batches of a segment, which end at `end`, include all that were synced.
+/// Checks that a segment has not lost any synced records. `end` is the offset after the segment's last batch.
 pub(crate) fn check_synced_records(end: Offset, known: &ManifestEntry) -> Result<(), String> {
     if end >= known.end {
         Ok(())

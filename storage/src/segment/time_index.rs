@@ -77,8 +77,8 @@ impl TimeIndex {
         self.len() == 0
     }
 
-    /// The last entry whose timestamp is at most `timestamp`. No record before its batch has this timestamp or a later
-    /// one.
+    /// The last entry whose timestamp is at most `timestamp`. All records before that entry's batch have timestamps
+    /// below `timestamp`.
     pub fn lookup(&self, timestamp: i64) -> Option<TimeEntry> {
         self.last_where(|entry| entry.timestamp <= timestamp)
     }

@@ -11,7 +11,7 @@ use super::active::PREPARE_BYTES;
 use super::batch_scan::Damage;
 use crate::io::{File, read_exact_at};
 
-/// The maximum number of unsynced bytes in a log that syncs each write before the next: the size of one request plus
+/// The maximum number of unsynced bytes if a log syncs each write before the next. This is the size of one request plus
 /// one batch. Longer damage at the end of such a log cannot be an incomplete write.
 pub(crate) const UNSYNCED_BYTES_MAX: u64 = limits::BODY_BYTES_DEFAULT as u64 + limits::COALESCE_BYTES_MAX as u64;
 

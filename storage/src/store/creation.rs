@@ -109,8 +109,8 @@ impl Store {
         logs: &[NewLog],
         change: impl Fn(&NewLog, &Path) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
-        /// The maximum number of logs that are created per sync of the file system. It is limited because other syncs,
-        /// such as for a Raft vote, wait until that sync is done.
+        /// The maximum number of logs that are created per sync of the file system. The number is limited because a
+        /// sync of the file system delays other syncs, such as the one for a Raft vote.
         const LOGS_PER_SYNC: usize = 256;
 
         let mut results = Vec::with_capacity(logs.len());

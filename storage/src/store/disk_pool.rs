@@ -16,8 +16,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use crate::{Error, PartitionLog};
 
 type Job = Box<dyn FnOnce() + Send>;
-/// A callback that returns ownership of a log to the caller after a disk thread has synced it, with the result of the
-/// sync.
+/// A callback that runs after a disk thread has synced a log. It hands the log back to the caller, together with the
+/// result of the sync.
 type Done = Box<dyn FnOnce(Box<PartitionLog>, Result<(), Error>) + Send>;
 
 /// A job for the thread that writes the journal (write-ahead log): a log whose appends must be made durable.
@@ -56,8 +56,8 @@ pub trait SyncObserver: Send + Sync {
     /// Called with the duration of each sync.
     fn synced(&self, _time: Duration) {}
 
-    /// The minimum time from the start of one journal (write-ahead log) sync until the journal's thread takes the next
-    /// queued appends.
+    /// After starting a sync of the journal (write-ahead log), the journal's thread lets at least this much time pass
+    /// before it takes the next queued appends.
     fn journal_interval(&self) -> Duration {
         Duration::ZERO
     }

@@ -39,8 +39,8 @@ impl Store {
         self.disk.journal.void(|log, _| !is_known(log))
     }
 
-    /// Prepares a log for opening. An existing log gets its records from the journal (write-ahead log). For a new log,
-    /// any records that an earlier log of the partition left in the journal are discarded.
+    /// Prepares a log for opening. An existing log gets its records from the journal (write-ahead log). If the log is
+    /// new, the journal's records from any earlier log of the same partition are discarded.
     pub(super) fn settle_before_opening(&self, key: LogKey, directory: &Path) -> Result<(), Error> {
         if self.disk.journal.is_unsettled(key) {
             self.disk.journal.replay_log(key, directory)

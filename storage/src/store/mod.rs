@@ -129,8 +129,8 @@ impl Store {
         })
     }
 
-    /// Reserves `bytes` bytes, or a sixteenth of the disk if that is less, that records may not use. The reserve is
-    /// needed because operations that free space must first write a little.
+    /// Reserves `bytes` bytes, or a sixteenth of the disk if that is less. Records may not use this space. It is needed
+    /// because operations that free space must first write a little.
     #[must_use]
     pub fn keeping_free(mut self, bytes: u64) -> Self {
         self.disk.free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&self.io), &self.root, bytes));
@@ -263,8 +263,8 @@ impl Store {
     }
 
     /// Adds new logs to the high watermark checkpoint, so that recovery can tell a log that lost its files from one
-    /// that never existed. This takes one write for all `logs`; without it, each log writes the checkpoint before its
-    /// first append.
+    /// that never existed. This takes one write for all `logs`; without this call, each log writes the checkpoint
+    /// before its first append.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -274,7 +274,7 @@ impl Store {
 
     /// Makes recovery report data loss for a log whose segment files are all gone. Recovery reports a loss when a log
     /// ends below its saved high watermark. A saved high watermark of 0 would hide the loss of records written since,
-    /// so this raises it to 1.
+    /// so this method raises the saved value to 1.
     fn note_lost_segments(&self, tp: &TopicPartition, topic: TopicId, directory: &Path) -> Result<(), Error> {
         let is_foreign = || self.topic_of(tp).is_some_and(|found| found != topic);
         if self.high_watermarks.find(tp) != Some(Offset::ZERO) || (self.holds_segments(directory)? && !is_foreign()) {
@@ -347,8 +347,8 @@ impl Store {
     }
 
     /// Empties the journal (write-ahead log) and writes the clean shutdown marker. If some records are still durable
-    /// only in the journal, does neither, so that the next startup replays them. This must be the last call on the
-    /// store.
+    /// only in the journal, does neither, so that the next startup replays those records. This must be the last call on
+    /// the store.
     ///
     /// # Errors
     /// [`Error::Io`].

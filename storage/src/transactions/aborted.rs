@@ -13,7 +13,7 @@ use tidegate_types::{BatchHeader, Offset};
 
 /// The file extension of a segment's aborted transaction index.
 pub(crate) const INDEX_SUFFIX: &str = "txnindex";
-/// The maximum number of aborted transactions in a `Block`, the unit that a search by offset can skip.
+/// The maximum number of aborted transactions in a `Block`. A search by offset can skip whole blocks.
 const BLOCK_ENTRIES: usize = 1024;
 
 /// An aborted transaction. It covers the producer's transactional batches from `first_offset` to `marker_offset`.

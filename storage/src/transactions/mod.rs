@@ -24,8 +24,8 @@ mod encoding;
 pub use aborted::AbortedTransaction;
 pub(crate) use aborted::{AbortedBatches, AbortedList, INDEX_SUFFIX};
 
-/// The maximum number of updates to the last stable offset that can wait for the high watermark to pass their
-/// transaction markers.
+/// The maximum number of pending updates to the last stable offset. An update is pending until the high watermark
+/// passes the transaction marker that caused it.
 ///
 /// Beyond this limit, the oldest update takes effect early. That is safe, because a transaction's outcome is final
 /// before any marker is written.
@@ -73,8 +73,8 @@ struct Open {
     /// The offset after the last non-transactional or committed record before this transaction's first record. The
     /// value can still rise while older transactions are open, because they may commit.
     records_before: Offset,
-    /// How far this transaction had written each time another transaction started, as end offsets. If this one commits
-    /// while the other is still open, read-committed readers see its records only up to that offset.
+    /// This transaction's end offset at each moment when another transaction started. If this transaction commits while
+    /// the other is still open, read-committed readers see the committed records only up to that offset.
     earlier_ends: Vec<Offset>,
 }
 
@@ -177,8 +177,8 @@ impl Transactions {
         StableEnds { records_end, ..StableEnds::UNLIMITED }
     }
 
-    /// Drops the history of the last stable offset that is no longer needed once the high watermark has reached
-    /// `high_watermark`.
+    /// Notes that the high watermark has reached `high_watermark`, and drops the earlier values of the last stable
+    /// offset that are no longer needed.
     pub(crate) fn acknowledge(&mut self, high_watermark: Offset) {
         while self.changes.get(1).is_some_and(|next| next.from <= high_watermark) {
             self.changes.pop_front();

@@ -1,4 +1,4 @@
-//! Defines how each API operation treats a token with a scope. Such a token cannot use an operation that is not listed.
+//! Defines how each API operation treats a token with a scope. Such a token can use only the operations listed here.
 
 /// The protocol that offers an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Validates batches that a restore copies from another log. Such copies keep their original offsets.
 //!
 //! Compaction leaves gaps: records are missing within a batch, and whole batches are missing between two others. A new
-//! log must have no gaps between its batches: no CRC covers offsets, so a gap there counts as damage. Therefore a batch
-//! without records fills each gap.
+//! log must have no gaps between its batches. No CRC covers offsets, so the log detects damaged offsets by treating any
+//! such gap as damage. Therefore a batch without records fills each gap.
 
 use super::error::BatchError;
 use super::header::BatchHeader;
@@ -37,9 +37,9 @@ impl StoredBatch {
 }
 
 impl SequencedBatch {
-    /// Builds an empty batch as a placeholder for the offsets from `first` to `last`, in leader epoch `epoch`. If it
-    /// replaces another batch, it keeps that batch's producer. Returns `None` if the range is reversed or too long for
-    /// a 31-bit offset delta.
+    /// Builds an empty batch as a placeholder for the offsets from `first` to `last`, in leader epoch `epoch`. If the
+    /// placeholder replaces another batch, it keeps that batch's producer. Returns `None` if the range is reversed or
+    /// too long for a 31-bit offset delta.
     pub fn without_records(
         first: Offset,
         last: Offset,
@@ -196,7 +196,7 @@ mod tests {
         RecordBatch::validate_copy(batch, |_| Ok(()))
     }
 
-    /// The batches that a log which ends at `expected` would have after these copies were written.
+    /// Returns the batches that result from writing these copies to a log that ends at `expected`.
     fn sequenced(expected: Offset, copies: Vec<RecordBatch>) -> Vec<StoredBatch> {
         let mut next = expected;
         let chain = chain_copies(expected, copies).unwrap();

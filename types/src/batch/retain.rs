@@ -50,8 +50,8 @@ impl StoredBatch {
     /// If a tombstone remains, `horizon` becomes the batch's delete horizon: the time from which its tombstones may be
     /// removed. An existing horizon is kept.
     ///
-    /// Storing a horizon can enlarge the batch. If it would exceed 32 MiB, compressed or not, no horizon is stored and
-    /// the tombstones never expire.
+    /// Storing a horizon can enlarge the batch. If the batch would exceed 32 MiB, compressed or not, no horizon is
+    /// stored and the tombstones never expire.
     ///
     /// # Errors
     /// [`BatchError::Compression`], [`BatchError::Record`] and [`BatchError::Header`] if the batch is malformed. The

@@ -234,8 +234,8 @@ impl<'a> RawRecord<'a> {
     }
 }
 
-/// Passes each record in `data`, the decompressed records of a batch with `header`, to `visit`, with its index in the
-/// batch.
+/// Calls `visit` with each record of a batch and the record's index. `data` holds the batch's decompressed records, and
+/// `header` is its header.
 pub(super) fn each_record<'a>(
     header: &BatchHeader,
     data: &'a [u8],

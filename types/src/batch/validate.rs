@@ -85,8 +85,8 @@ impl RecordBatch {
     }
 }
 
-/// Rejects batch headers that a client may not send, such as those of empty or compacted batches, or with a reserved
-/// producer id.
+/// Rejects batch headers that a client may not send. For example, the batch must not be empty or compacted, and must
+/// not have a reserved producer id.
 fn check_client_header(header: &BatchHeader) -> Result<(), BatchError> {
     header.check_client_attributes()?;
     if header.attributes & DELETE_HORIZON_BIT != 0 {

@@ -4,7 +4,7 @@
 use crate::record::Headers;
 use crate::time::Timestamp;
 
-/// The name of the record header that holds the earliest time at which a queue may deliver the record, in ms since
+/// The name of a record header. Its value is the earliest time at which a queue may deliver the record, in ms since
 /// 1970-01-01 UTC.
 pub const DELIVER_AT: &str = "tg-deliver-at";
 /// The name of the record header that holds the expiry time, in ms since 1970-01-01 UTC. Queues do not deliver the

@@ -121,7 +121,7 @@ fn ambiguity_complaints(document: &Value) -> Vec<String> {
     complaints
 }
 
-/// Reports integer schemas that lack a maximum which a double can represent exactly.
+/// Reports integer schemas that have no maximum, or whose maximum is beyond the exact range of a double.
 fn integer_complaints(document: &Value) -> Vec<String> {
     let is_integer = |fields: &Map<String, Value>| fields.get("type") == Some(&json!("integer"));
     let is_bounded = |fields: &Map<String, Value>| {
@@ -194,7 +194,8 @@ fn schemas_are_not_named_as_answers() {
     }
 }
 
-/// Responses may have additional fields, so today's clients can read those of later releases. Requests may not.
+/// Responses may have additional fields, so today's clients can read the responses of later releases. Requests may not
+/// have additional fields.
 #[test]
 fn only_responses_allow_additional_fields() {
     let document = document();

@@ -15,13 +15,13 @@ use tokio::time::{Instant, timeout_at};
 use super::closed::Closed;
 use crate::config::KafkaConfig;
 
-/// How long a request may wait for memory to become available, each time that it needs some. It matches the two minutes
-/// after which Java's producers give up on a record.
+/// How long a request may wait each time that it needs more memory. This timeout matches the two minutes after which
+/// Java's producers give up on a record.
 pub(super) const MEMORY_TIMEOUT: Duration = Duration::from_mins(2);
 
 const LENGTH_BYTES: usize = 4;
-/// The size of a connection's read-ahead buffer. A request that fits is read without reserving memory first, so that a
-/// consumer's heartbeat does not wait behind large produce requests.
+/// The size of a connection's read-ahead buffer. A request that fits in this buffer is read without reserving memory
+/// first, so that a consumer's heartbeat does not wait behind large produce requests.
 const INBOX_BYTES: usize = 8 << 10;
 /// Kafka's default of `socket.request.max.bytes`.
 const FRAME_BYTES_MAX: usize = 100 << 20;
@@ -30,7 +30,8 @@ const ANONYMOUS_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of one socket read.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// Determines the initial buffer size for an incoming request: the bytes received so far times this factor, up to
-/// [`FIRST_BUFFER_BYTES`]. A large factor is cheap, because pages use no memory until they are written.
+/// [`FIRST_BUFFER_BYTES`]. A large factor is cheap, because the operating system allocates the buffer's pages only when
+/// they are written to.
 const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
 /// The lowest rate at which a client may send a request.

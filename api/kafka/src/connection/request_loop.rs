@@ -35,7 +35,8 @@ use crate::wire::{Body, Request, WireError};
 
 /// How long a client has to log in after its connection is accepted.
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a connection may be idle before it is closed. Java's clients close theirs earlier, after nine minutes.
+/// How long a connection may be idle before it is closed. Java's clients close their idle connections earlier, after
+/// nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// Maximum number of unacknowledged produce requests on one connection.
 const PIPELINED_MAX: usize = 64;
@@ -378,7 +379,8 @@ impl<'c> RequestLoop<'c> {
         }
     }
 
-    /// Runs `work` while sending the responses to earlier produce requests, because `work` may need their memory.
+    /// Runs `work` while sending the responses to earlier produce requests, because `work` may need the memory that
+    /// those requests hold.
     async fn while_responding<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Closed> {
         let mut work = pin!(maybe_done(work));
         loop {
@@ -462,7 +464,7 @@ fn copies_coordinator_state(key: ApiKey) -> bool {
     )
 }
 
-/// Whether a request changes nothing, so that it can be handled twice.
+/// Whether a request changes nothing, and can therefore safely be executed twice.
 fn is_query(key: ApiKey) -> bool {
     use ApiKey::*;
     copies_coordinator_state(key)

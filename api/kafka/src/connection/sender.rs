@@ -141,8 +141,8 @@ impl Sender {
     }
 }
 
-/// Charges the open-file limit for the segment files that are still open only because this response has yet to send
-/// them. These are the segments that were rolled or deleted since the fetch.
+/// Counts segment files against the open-file limit if they are open only because this response has yet to send them.
+/// Such files belong to segments that were rolled or deleted since the fetch.
 fn count_released_files(unsent: &[Part], permit: &mut Permit) -> Result<(), Closed> {
     let files = FileRange::released_files(unsent.iter().filter_map(|part| match part {
         Part::File(range) => Some(range),

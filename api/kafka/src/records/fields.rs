@@ -42,8 +42,8 @@ pub fn leader_code(error: &LeaderError) -> i16 {
     }
 }
 
-/// Replaces `KAFKA_STORAGE_ERROR` with `NOT_LEADER_OR_FOLLOWER` if the request's version is too old for it (`knows_it`
-/// is false).
+/// Replaces `KAFKA_STORAGE_ERROR` with `NOT_LEADER_OR_FOLLOWER` if the request's version is too old for
+/// `KAFKA_STORAGE_ERROR` (`knows_it` is false).
 pub(crate) fn storage_code(code: i16, knows_it: bool) -> i16 {
     if code == Kafka::KafkaStorageError.code() && !knows_it { Kafka::NotLeaderOrFollower.code() } else { code }
 }

@@ -44,7 +44,7 @@ pub(super) struct Scram {
     pub(super) acts_as: String,
     header: String,
     nonce: String,
-    /// The SCRAM messages exchanged so far, which the client's proof signs.
+    /// The SCRAM messages exchanged so far. The client's proof is a signature of this text.
     signed: String,
 }
 

@@ -1,6 +1,6 @@
-//! The requests that the node serves: their versions, and the types of their fields in the order of the wire.
-//! The source is the protocol guide of Apache Kafka 4.1, and KIP-1206 and KIP-1222 for version 2 of the share requests.
-//! A test compares each version with its decoder.
+//! The requests that the node serves: their versions, and the types of their fields in the order in which they are
+//! sent. The source is the protocol guide of Apache Kafka 4.1, and KIP-1206 and KIP-1222 for version 2 of the share
+//! requests. A test compares each version with its decoder.
 
 use std::ops::RangeInclusive;
 

@@ -6,8 +6,8 @@ use tidegate_cluster::{FileRange, FileRanges};
 
 use super::request::WireError;
 
-/// Maximum size of one file range in a response body. It is limited because each range is loaded into the page cache as
-/// a whole.
+/// Maximum size of one file range in a response body. The size is limited because each range is loaded into the page
+/// cache as a whole.
 const FILE_PART_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]

@@ -1,4 +1,5 @@
-//! Caches JWTs whose signature has been verified, keyed by their hash. The tokens themselves are not stored.
+//! Caches JWTs whose signature has been verified. The cache key is the hash of the token. The tokens themselves are not
+//! stored.
 
 use std::collections::HashMap;
 use std::sync::Arc;

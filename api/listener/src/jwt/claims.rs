@@ -9,8 +9,8 @@ use super::config::IssuerConfig;
 use super::token::JwtError;
 
 const NAME_BYTES_MAX: usize = 255;
-/// The maximum number of user groups in a JWT. A token with more is rejected, because ignoring some could bypass a deny
-/// ACL.
+/// The maximum number of user groups in a JWT. A token with more is rejected, because ignoring some of its groups could
+/// bypass an ACL that denies access to one of them.
 const GROUPS_MAX: usize = 256;
 /// The upper bound for time claims: the start of the year 10000, in seconds. A larger value is rejected, because it was
 /// probably given in milliseconds by mistake.

@@ -18,7 +18,7 @@ const PREFIX_BYTES_MAX: usize = 64;
 pub struct IssuerConfig {
     /// The issuer's name in configuration keys and log lines.
     pub name: String,
-    /// The exact value of `iss`. Without `jwks_uri` it is also the base URL of OpenID discovery.
+    /// The exact value of `iss`. If `jwks_uri` is not set, this value is also the base URL of OpenID discovery.
     pub issuer: String,
     /// The accepted audiences. A token's audience claim must contain at least one of them.
     pub audience: Vec<String>,
@@ -44,7 +44,8 @@ pub struct IssuerConfig {
     pub prefix: String,
     /// The clock skew tolerated when checking a token's `exp` and `nbf` claims.
     pub clock_skew: Duration,
-    /// The web console's public OAuth client id at this provider; `None` if the console does not sign users in with it.
+    /// The web console's public OAuth client id at this provider; `None` if the console does not use this provider for
+    /// sign-in.
     pub console_client_id: Option<String>,
     /// The OAuth scopes that the web console requests at sign-in, separated by spaces.
     pub console_scope: String,
@@ -97,7 +98,8 @@ impl IssuerConfig {
         self.check_source()
     }
 
-    /// The origin that the console contacts to sign in with this provider; `None` if the console does not use it.
+    /// The origin that the console contacts to sign in with this provider; `None` if the console does not use this
+    /// provider.
     pub fn console_origin(&self) -> Option<String> {
         self.console_client_id.as_ref()?;
         Some(safe_url(&self.issuer).ok()?.origin().ascii_serialization())
@@ -157,7 +159,7 @@ impl IssuerConfig {
     }
 }
 
-/// Parses a URL, and requires HTTPS or loopback so that nobody on the network can tamper with its responses.
+/// Parses a URL, and requires HTTPS or loopback so that nobody on the network can tamper with the server's responses.
 pub(super) fn safe_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).map_err(|error| format!("this is not a URL: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {

@@ -96,12 +96,12 @@ impl KeySet {
         self.0.iter().any(|own| own.digest == *key)
     }
 
-    /// Whether both have the same keys, in any order.
+    /// Whether both sets have the same keys, in any order.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.0.iter().all(|key| other.contains(&key.digest)) && other.0.iter().all(|key| self.contains(&key.digest))
     }
 
-    /// The keys that match a token's `alg` and `kid`. A missing `kid` on either side counts as a match.
+    /// The keys that match a token's `alg` and `kid`. If the token or a key has no `kid`, only `alg` has to match.
     pub(super) fn candidates(&self, signed: &Signed) -> impl Iterator<Item = &Key> {
         let has_id = |key: &Key| key.id.is_none() || signed.key_id.is_none() || key.id == signed.key_id;
         self.0.iter().filter(move |key| key.algorithms.contains(&signed.algorithm) && has_id(key)).take(CANDIDATES_MAX)

@@ -70,8 +70,8 @@ struct Issuer {
 }
 
 impl Issuers {
-    /// Starts one task for each issuer, which fetches its keys until `self` is dropped. Succeeds even if no provider is
-    /// reachable.
+    /// Starts one task for each issuer, which fetches the issuer's keys until `self` is dropped. Succeeds even if no
+    /// provider is reachable.
     ///
     /// # Errors
     /// [`IssuerConfig::check`] fails, or TLS cannot be set up. The message begins with the configuration key.

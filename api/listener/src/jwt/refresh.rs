@@ -1,5 +1,5 @@
-//! Keeps an issuer's keys current. One task fetches them: at the start, at an interval, and when a token has an unknown
-//! key.
+//! Keeps an issuer's keys current. One task fetches them at startup, at regular intervals, and when a token is signed
+//! with an unknown key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,8 @@ impl State {
         is_due
     }
 
-    /// Stores the result of a key fetch. `was_wanted` says whether requests were already waiting when it started.
+    /// Stores the result of a key fetch. `was_wanted` says whether requests were already waiting when the fetch
+    /// started.
     fn record(&mut self, fetched: Result<KeySet, String>, was_wanted: bool, now: Duration) {
         // A regular fetch that began before the request may have missed the new key. Then the request waits for the
         // next one.

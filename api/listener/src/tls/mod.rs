@@ -22,10 +22,10 @@ pub(crate) use subject::subject_of;
 
 use crate::refusal_log::RefusalLog;
 
-/// The first byte of every TLS connection: the type of a handshake record. No HTTP request begins with it.
+/// The first byte of every TLS connection: the type of a handshake record. No HTTP request begins with this byte.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// The TLS settings of a listener, which can be replaced while it runs. Clones share them.
+/// The TLS settings of a listener, which can be replaced while the listener runs. Clones share the settings.
 #[derive(Debug, Clone)]
 pub struct Tls {
     settings: Arc<ArcSwap<TlsSettings>>,

@@ -4,8 +4,8 @@ use std::io;
 
 use rustls::{AlertDescription as Alert, CertificateError, Error};
 
-/// The log message for a failed TLS handshake with `other`; `None` if the failure is not about a certificate, as with
-/// port scans.
+/// The log message for a failed TLS handshake with `other`; `None` if the failure is not about a certificate (a port
+/// scan, for example).
 pub(super) fn line(other: &str, error: &io::Error) -> Option<String> {
     Some(match error.get_ref()?.downcast_ref()? {
         Error::InvalidCertificate(error) => format!("the certificate of {other} is refused: {}", reason(error)),

@@ -1,4 +1,4 @@
-//! The subject of a certificate as text (RFC 4514), which is the name of its principal.
+//! Formats the subject of a certificate as text (RFC 4514). This text is the principal's name.
 //!
 //! The text equals Java's `X500Principal.getName()`, which Kafka uses: `CN=app,OU=shop,O=Example`. There are two
 //! differences. Control characters are escaped, and values in the obsolete string types are written in hexadecimal.
@@ -36,8 +36,8 @@ pub(crate) fn subject_of(certificate: &[u8]) -> Option<(String, Timestamp)> {
     Some((text(certificate.subject().as_raw())?, Timestamp::from_millis(end)))
 }
 
-/// Formats a certificate's distinguished name as text. The library's parser is not used because it skips what it cannot
-/// read, which could give two different subjects the same text.
+/// Formats a certificate's distinguished name as text. The library's parser is not used, because it skips the parts
+/// that it cannot read. Two different subjects could then have the same text.
 fn text(name: &[u8]) -> Option<String> {
     let relative = |set: &&[u8]| {
         let attributes = elements(set, Tag::Set)?.into_iter().map(attribute).collect::<Option<Vec<_>>>()?;
@@ -118,7 +118,8 @@ mod tests {
         pair(NAMES[0].0, 0x0c, value.as_bytes())
     }
 
-    /// The last part comes first, and no value can look like another part, another value or another type.
+    /// The parts of a subject are written in reverse order, and no value can look like another part, another value or
+    /// another type.
     #[test]
     fn subjects_are_unambiguous() {
         let org = pair(b"\x55\x04\x0a", 0x13, b"x");

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Placeholders and ranges stay in the same order, because the body queues a range when hyper takes its placeholder. If
-//! their lengths ever differ, the connection is closed. The region's own bytes are never sent.
+//! a placeholder and its range ever differ in length, the connection is closed. The region's own bytes are never sent.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};

@@ -79,7 +79,7 @@ impl<'a> Scanner<'a> {
         &self.text[start..self.at]
     }
 
-    /// Skips one byte that is not JSON, such as a separator of values. Returns whether it was there.
+    /// Skips the byte `separator`, which is not part of the JSON, if it comes next. Returns whether it was skipped.
     pub(crate) fn skip(&mut self, separator: u8) -> bool {
         let is_next = self.peek() == Some(separator);
         self.at += usize::from(is_next);
@@ -156,8 +156,8 @@ impl<'a> Scanner<'a> {
         self.expect(b'[', "an array is expected here")
     }
 
-    /// Whether the array has another element. Skips the comma before it, or the `]`. `first` is true for the first call
-    /// only.
+    /// Whether the array has another element. Skips the comma before that element, or else the closing `]`. `first` is
+    /// true for the first call only.
     pub(crate) fn next_element(&mut self, first: bool) -> Result<bool, ScanError> {
         match self.peek() {
             Some(b']') if first => {
@@ -193,7 +193,7 @@ impl<'a> Scanner<'a> {
         self.wrong(if is_whole { "the number does not fit 64 bits" } else { reason })
     }
 
-    /// Reads a whole number of 32 bits that is not negative. Returns an error with `reason` for another value.
+    /// Reads an unsigned 32-bit integer. Returns an error with `reason` for another value.
     pub(crate) fn unsigned(&mut self, reason: &'static str) -> Result<u32, ScanError> {
         self.peek();
         let start = self.at;

@@ -25,7 +25,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Reads the rest of a string that began at `start` and whose first escape is next.
+    /// Reads the rest of a string that began at `start`. The scanner must be at the string's first escape.
     fn escaped_string(&mut self, start: usize) -> Result<String, ScanError> {
         let mut out = self.text[start..self.at].to_owned();
         loop {
@@ -63,7 +63,7 @@ impl<'a> Scanner<'a> {
         Ok(plain)
     }
 
-    /// Reads a `\uXXXX`, or the two of a surrogate pair.
+    /// Reads a `\uXXXX`, or two such escapes if they form a surrogate pair.
     fn unicode_escape(&mut self) -> Result<char, ScanError> {
         let unit = self.hex_escape()?;
         if let Some(c) = char::from_u32(unit) {

@@ -264,7 +264,7 @@ struct ContentType<'a> {
 }
 
 impl<'a> ContentType<'a> {
-    /// Parses `Content-Type`. Returns `None` if it is absent, or is only the default that curl adds.
+    /// Parses `Content-Type`. Returns `None` if the header is absent, or has the default value that curl adds.
     fn read(headers: &'a HeaderMap) -> Result<Option<Self>, ApiError> {
         let Some(text) = only(headers, &CONTENT_TYPE)? else {
             return Ok(None);

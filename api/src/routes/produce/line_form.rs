@@ -57,8 +57,8 @@ impl LineForm {
         Ok(())
     }
 
-    /// Adds the line format to the fingerprint by which a retry is recognized, because the same lines in another format
-    /// produce different records.
+    /// Adds the line format to the fingerprint that identifies a retry. The format matters because the same lines in
+    /// another format produce different records.
     pub(super) fn add_content(&self, produce: &mut Produce<'_>) {
         let (Self::Value(fields) | Self::Text(fields)) = self else { return };
         if matches!(self, Self::Text(_)) {

@@ -114,7 +114,7 @@ struct Stopped {
     error: ApiError,
 }
 
-/// The first line that could not be written in a group of lines: its index and its error.
+/// The index and the error of the first line that could not be written. The index is within a group of lines.
 struct BadLine {
     index: usize,
     error: ApiError,

@@ -17,7 +17,8 @@ use crate::records::read_values::Values;
 use crate::request::is_utf16;
 use crate::state::ApiState;
 
-/// The maximum number of records in one body, because small records take more space in memory than in the body.
+/// The maximum number of records in one body. A limit is needed because small records take more space in memory than in
+/// the body.
 const RECORDS_MAX: usize = 1_000_000;
 
 /// The format of a request body, which determines how it is split into records.

@@ -2,12 +2,13 @@
 //! partition, and then copies the records below those offsets.
 //!
 //! This order ensures that no group's offset is beyond the end of the backup. It also ensures that if a group has
-//! committed past a record, the results that it wrote to other topics for that record are in the backup.
+//! committed past a record, the backup contains the output that the group wrote to other topics when it processed that
+//! record.
 //!
 //! A copy ends at the last stable offset. Offsets committed in a transaction can become visible before the
 //! transaction's records do, if a marker is still pending or an older transaction is open. However, the records are
-//! always acknowledged before the commit. The run therefore notes each partition's high watermark after it has read the
-//! group offsets, and waits until the last stable offset has reached that point.
+//! always acknowledged before the commit. The run therefore notes each partition's high watermark after reading the
+//! group offsets, and waits until the last stable offset has reached that high watermark.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -185,7 +186,7 @@ impl Run<'_> {
         }
     }
 
-    /// Saves the state of the queues whose topics this backup run has `copied`. For other queues, the backup keeps the
+    /// Saves a queue's state if this backup run has `copied` the queue's topics. For other queues, the backup keeps the
     /// state from an earlier run, because that state matches the records in the backup.
     fn save_queues(&mut self, existing: &[TopicSummary], copied: &[TopicResult]) {
         let Some(queues) = self.queues.take() else { return };

@@ -6,8 +6,8 @@
 //! the tombstone, and a restore would bring the deleted key back.
 //!
 //! A backup contains no transactions: committed batches are stored as ordinary batches, and markers are dropped. An
-//! offset gap between two files means that records were missed, so markers and aborted records at either end of a file
-//! are replaced with empty batches.
+//! offset gap between two files is taken to mean that records were missed. To avoid a false gap, markers and aborted
+//! records at either end of a file are replaced with empty batches.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -63,8 +63,8 @@ struct SourcePartition<'t> {
     is_full_copy: bool,
 }
 
-/// Whether a topic must be copied in full instead of incrementally, because it is compacted or was compacted at the
-/// previous backup run.
+/// Whether a topic must be copied in full instead of incrementally, because compaction is enabled for the topic, or was
+/// enabled at the previous backup run.
 fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool {
     topic.config.get("cleanup.policy").is_some_and(|policy| policy.value.contains("compact"))
         || before.is_some_and(TopicBackup::is_compacted)

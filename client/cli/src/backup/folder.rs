@@ -79,7 +79,8 @@ impl Folder {
     /// Opens and locks a backup directory for writing, and creates it if it does not exist.
     ///
     /// # Errors
-    /// [`Failure::Local`] if it contains unrelated files and no backup, or if another backup run is writing to it.
+    /// [`Failure::Local`] if the directory contains unrelated files and no backup, or if another backup run is using
+    /// it.
     pub(super) fn for_writing(path: &Path) -> Result<Self, Failure> {
         make_directory(path)?;
         let entries =

@@ -98,7 +98,7 @@ mod tests {
     use super::super::manifest::BatchFile;
     use super::*;
 
-    /// Each run has missed a record of each of 1,000 partitions.
+    /// Every backup run has missed one record in each of 1,000 partitions.
     #[test]
     fn holes_are_limited() {
         let after = |runs: u64| {

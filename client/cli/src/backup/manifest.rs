@@ -56,7 +56,7 @@ pub(super) struct Backup {
     pub(super) accounts: Option<AccountsFile>,
     /// The items that the last run could not save, each with the reason.
     pub(super) left_out: Vec<String>,
-    /// The queues that read the backed-up topics, by name.
+    /// The queues that read the backed-up topics, keyed by queue name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) queues: BTreeMap<String, QueueBackup>,
 }
@@ -335,7 +335,7 @@ mod tests {
         }
     }
 
-    /// The backup of a development build or of a later release is refused, and the message says which it is.
+    /// A backup written by a development build or by a later release is refused, and the message names the case.
     #[test]
     fn other_versions_are_refused() {
         let text = backup().to_text().unwrap();

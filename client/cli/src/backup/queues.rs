@@ -108,7 +108,7 @@ impl<'r> QueueRestore<'r> {
     /// Plans the restore without changing anything, and warns about everything that cannot be restored.
     ///
     /// # Errors
-    /// If a queue and a group would have the same name, or a queue would deliver finished records again.
+    /// If a queue and a group would have the same name, or a queue would deliver already processed records again.
     pub(super) async fn plan(&self) -> Result<Vec<QueuePlan<'r>>, Failure> {
         let Self { client, retry, backup, .. } = *self;
         let present = retry.call(async || client.list_queues().await).await?;
@@ -263,8 +263,9 @@ impl<'r> QueueRestore<'r> {
 
     /// Checks that a queue which already exists in the cluster does not conflict with the restore.
     ///
-    /// The queue must not have the same name as a consumer group in the backup. It must also be paused if the backup
-    /// lacks its state for a restored topic that it reads, because it would deliver acknowledged records again.
+    /// The queue must not have the same name as a consumer group in the backup. If the queue reads a restored topic and
+    /// the backup lacks the queue's state for that topic, the queue must also be paused. Otherwise it would deliver
+    /// acknowledged records again.
     fn check_present(&self, Queue { name, settings, .. }: &Queue, plan: Option<&QueuePlan<'_>>) -> Result<(), Failure> {
         if self.topics.iter().any(|topic| self.backup.topics[*topic].groups.contains_key(name)) {
             return Err(Failure::Local(format!(

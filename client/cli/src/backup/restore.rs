@@ -60,8 +60,8 @@ enum TargetState {
     Part,
     /// The topic that was backed up still exists in the cluster, but has lost records at the end of its log.
     ShortOriginal,
-    /// The topic in the cluster needs no records from the backup, because it was never lost or was already fully
-    /// restored.
+    /// The topic in the cluster needs no records from the backup, because the topic is either still intact or already
+    /// fully restored.
     All,
 }
 
@@ -195,7 +195,7 @@ impl Run<'_> {
     }
 
     /// Returns the decrypted accounts (users, keys, ACLs and quotas) to restore. Returns `None` if the backup has none,
-    /// if they are skipped, or if they came from the target cluster itself, whose accounts are newer.
+    /// if they are skipped, or if they came from the target cluster itself, which already has newer accounts.
     fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
         let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
         let had_accounts = self.backup.access.is_some_and(|access| access != AccessMode::Open);

@@ -40,8 +40,8 @@ pub(super) struct Upload<'r> {
     client: Client,
     retry: RetryLimit<'r>,
     pub(super) progress: Progress,
-    /// The current limit on batches per request. It is lowered if the node rejects a request as too large after
-    /// decompression.
+    /// The current limit on batches per request. It is lowered if the node rejects a request because the decompressed
+    /// batches are too large.
     request_batches: usize,
     /// Records written so far.
     pub(super) records: u64,
@@ -246,9 +246,9 @@ impl<'r> Upload<'r> {
         Ok(())
     }
 
-    /// Writes an empty record batch, so that the restored partition skips the offsets from `next` up to `end`, for
-    /// which the backup has no records. One request can span only a limited number of offsets, so a large gap takes
-    /// several calls.
+    /// Makes the restored partition skip the offsets from `next` up to `end` by writing a batch without records. The
+    /// backup has no records at these offsets. One request can span only a limited number of offsets, so a large gap
+    /// takes several calls.
     async fn send_empty(&mut self, place: PartitionUpload<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
         let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
         let batch = Offset::new(*next)

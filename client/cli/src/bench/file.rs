@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_transfer::bench::integrity::{ALGORITHM, Digests, PartitionDigest};
 use tidegate_transfer::failure::Failure;
 
-/// The size limit for a result file, which is larger than any valid result.
+/// The size limit for a result file. Every valid result is smaller.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Writes a result to `path`.
@@ -63,7 +63,7 @@ pub(crate) fn read(path: &Path) -> Result<Digests, Failure> {
 mod tests {
     use super::*;
 
-    /// The error for an invalid file has its path.
+    /// The error for an invalid file contains the file's path.
     #[test]
     fn invalid_results() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Measures the CPU time of this process, which competes with a node on the same machine.
+//! Measures the CPU time of the benchmark process, which competes for the CPU with any node on the same machine.
 
 use std::time::{Duration, Instant};
 

@@ -126,7 +126,7 @@ impl Access {
     }
 
     /// Configures a client with the headers and certificates. If the token came from a file, the client rereads the
-    /// file when the token is rejected or expires on a WebSocket.
+    /// file when the token is rejected, and when a WebSocket's token expires.
     ///
     /// # Errors
     /// If a certificate file cannot be read.
@@ -227,7 +227,7 @@ mod tests {
         assert!(access(&[], Some(&file("a\nb\n"))).is_err() && access(&[], Some(&file(""))).is_err());
     }
 
-    /// Messages about wrong values do not contain them.
+    /// An error message about an invalid value does not contain the value.
     #[test]
     fn wrong_values_are_not_shown() {
         for (headers, token) in [

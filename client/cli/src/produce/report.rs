@@ -20,7 +20,7 @@ pub(super) struct Report<'r> {
     /// Whether the user can resume a failed `produce` by passing the same input with `--from-line`.
     pub(super) can_resume: bool,
     pub(super) deliveries: DeliveryReport,
-    /// The error of the first record in the input that failed to be written.
+    /// The error of the first input record that could not be written.
     pub(super) failed: Option<ProducerError>,
     pub(super) elapsed: Duration,
 }
@@ -132,7 +132,8 @@ mod tests {
 
     use super::*;
 
-    /// The message for a refused record has its line and the reason, but not its index in the batch.
+    /// The message for a refused record gives the record's line and the reason, but not the record's index in the
+    /// batch.
     #[test]
     fn a_refused_record_has_a_line() {
         let problem = json!({"status": 422, "code": "record-rejected", "detail": "record 0: its timestamp is out of range", "topic": "t",

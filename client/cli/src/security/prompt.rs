@@ -9,7 +9,7 @@ use tidegate_transfer::failure::Failure;
 /// The maximum length of a line containing a password or token.
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
-/// Disables terminal echo until this guard is dropped, which also happens on Ctrl-C.
+/// Disables terminal echo until this guard is dropped. Ctrl-C also drops the guard.
 struct NoEcho(Termios);
 
 impl NoEcho {

@@ -255,8 +255,8 @@ fn default_of(topic: &TopicDescription, key: &str) -> Option<String> {
     unset.or_else(|| topic_config::definition(key).map(|definition| definition.default.to_owned()))
 }
 
-/// Describes the records that changing the config `key` can delete, by lowering a retention limit or adding a cleanup
-/// policy. Returns `None` for any other change.
+/// If the change to the config `key` lowers a retention limit or adds a cleanup policy, describes the records that can
+/// be deleted as a result. Returns `None` for any other change.
 fn loss(acts: &impl Fn(&str) -> bool, key: &str, before: &str, after: &str) -> Option<String> {
     // -1 means no limit.
     let bound = |text: &str| text.trim().parse().ok().map(|n: i64| if n < 0 { i64::MAX } else { n });
@@ -353,7 +353,7 @@ mod tests {
         }
     }
 
-    /// A policy can delete records only if the version implements it. The text names what is deleted.
+    /// A cleanup policy can delete records only if this release implements the policy. The text names what is deleted.
     #[test]
     fn text_of_deletions() {
         let live = topic(&[]);

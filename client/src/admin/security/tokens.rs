@@ -151,8 +151,8 @@ pub struct BrowserSession {
 /// The queues that stalled and the transactions that were aborted because a credential was revoked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
-    /// The queues that stopped pushing and dead-lettering because they used the revoked credential. To resume a queue,
-    /// set its `push` or `dead_letter_topic` again.
+    /// The queues that depended on the revoked credential, and have therefore stopped pushing and dead-lettering. To
+    /// resume a queue, set its `push` or `dead_letter_topic` again.
     pub stalled_queues: Vec<String>,
     /// The open transactions that were aborted; `None` if a coordinator did not respond in time.
     pub aborted_transactions: Option<Vec<String>>,
@@ -217,8 +217,8 @@ impl Client {
         self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path}))?).await?.json()
     }
 
-    /// Creates a ticket for a path below `/v1/topics/` that is valid as long as the client's token. An `EventSource`
-    /// can reuse it when it reconnects.
+    /// Creates a ticket for a path below `/v1/topics/`. The ticket stays valid as long as the client's token does, so
+    /// an `EventSource` can reuse the ticket when reconnecting.
     ///
     /// # Errors
     /// Fails with `validation-failed`, for example if the client's credential has no expiry time. The common request

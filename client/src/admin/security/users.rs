@@ -34,7 +34,7 @@ pub struct UserChange {
     pub groups: Option<Vec<String>>,
 }
 
-/// The failed password logins from one address that a node still counts towards throttling.
+/// The failed password logins from one address. Includes only those that a node still counts towards throttling.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedLogins {
     /// An IPv4 address, or an IPv6 network such as `2001:db8::/64`.

@@ -3,8 +3,8 @@
 use super::*;
 
 impl World<'_> {
-    /// Asserts that no record has expired too early. A record may lose only the part of `delivery_timeout` during which
-    /// its batch was collecting records.
+    /// Asserts that no record has expired too early. A record may expire before its full `delivery_timeout`, but only
+    /// by the time that its batch spent collecting records.
     pub(super) fn check_expired(&mut self) {
         let failed = self.accumulator.metrics().failed_records;
         if std::mem::replace(&mut self.failed, failed) == failed {

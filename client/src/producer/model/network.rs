@@ -152,8 +152,8 @@ impl World<'_> {
         }
     }
 
-    /// Makes a simulated partition process the out-of-order produce requests that it has buffered, once the batches
-    /// with the preceding sequence numbers have arrived.
+    /// Processes a simulated partition's buffered out-of-order produce requests. Each request is processed once the
+    /// batches with the preceding sequence numbers have arrived.
     fn release_buffered(&mut self, place: usize) {
         loop {
             let buffered = std::mem::take(&mut self.partitions[place].buffered);

@@ -190,8 +190,8 @@ impl Partition {
         (own().count() > BUFFERED_MAX).then(|| (self.buffered.remove(last).message, Response::Gap(expected)))
     }
 
-    /// Removes and returns a buffered out-of-order request whose wait has timed out. For a producer that is new to the
-    /// partition, the timeout releases that producer's request with the lowest sequence number instead.
+    /// Removes and returns a buffered out-of-order request whose wait has timed out. If the partition does not know the
+    /// producer yet, returns instead the producer's buffered request that has the lowest sequence number.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Message> {
         self.forget(now);
         let due = self.buffered.iter().position(|buffered| buffered.until <= now)?;

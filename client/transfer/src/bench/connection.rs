@@ -55,8 +55,8 @@ pub struct Call {
     content_type: Option<HeaderValue>,
 }
 
-/// A handle that sends one request at a time to the node. With HTTP/2, several handles share a TCP connection, which is
-/// opened for the first request and reopened after an error.
+/// A handle that sends one request at a time to the node. With HTTP/2, several handles share a TCP connection. The
+/// connection is opened for the first request and reopened after an error.
 #[derive(Debug)]
 pub struct Connection {
     node: Node,

@@ -1,8 +1,8 @@
 //! Checks that the stored records match the acknowledged records, by summing hashes of partition, offset and value.
 //!
 //! The sum does not depend on the order, and changes if a record is altered, moved or missing. Records with an unknown
-//! outcome may lie between acknowledged ones, so the acknowledged ranges of offsets are kept, and only these are
-//! compared.
+//! outcome may lie between acknowledged ones. The benchmark therefore tracks the acknowledged offset ranges, and
+//! compares only the records in those ranges.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -242,7 +242,7 @@ mod tests {
         assert!(acknowledged().differences(&read_back(&more)).is_empty());
     }
 
-    /// Partitions of a result are the same after writing and reading. Invalid ones are refused.
+    /// The partition digests of a result file are read back unchanged. Invalid digests are rejected.
     #[test]
     fn results_are_read_back() {
         assert_eq!(Digests::from_list(acknowledged().list()).unwrap(), acknowledged());

@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(tasks.join_all().await.iter().sum::<usize>(), 20);
     }
 
-    /// Due times have equal distances, even if they are taken late. Unsent requests are counted.
+    /// Send times stay evenly spaced, even if the caller falls behind. Unsent requests are counted.
     #[tokio::test]
     async fn late_requests() {
         let schedule = Schedule::start(Duration::ZERO, None, Some(50), Some(10_000.0)).unwrap();

@@ -12,8 +12,8 @@ use super::schedule::Unsent;
 /// The largest latency that the histogram can record.
 const LATENCY_MAX: Duration = Duration::from_secs(600);
 
-/// Requests that the benchmark scheduled but never sent are added to the latency histogram in groups that share one
-/// latency value. This is the maximum number of groups.
+/// The maximum number of groups into which unsent requests (scheduled but never sent) are divided for the latency
+/// histogram. All requests in a group are recorded with the same latency.
 const UNSENT_GROUPS: u64 = 100_000;
 
 /// Counters for one kind of request.
@@ -99,7 +99,7 @@ impl RequestStats {
         }
     }
 
-    /// Adds the waiting time of requests that the benchmark scheduled but never sent to the latency histogram. Each
+    /// Records in the latency histogram how long the unsent requests (scheduled but never sent) have waited. Each
     /// request counts as `latencies` samples.
     pub fn unsent(&mut self, unsent: Unsent, now: Instant, latencies: u64) {
         for (due, requests) in unsent.groups(UNSENT_GROUPS) {

@@ -23,7 +23,7 @@ pub enum Failure {
     Usage(String),
     /// Something that the arguments name does not exist.
     NotFound(String),
-    /// The command timed out waiting for the cluster to reach the state that it needs.
+    /// The command timed out waiting for the cluster to reach the required state.
     TooLate(String),
     /// Nothing was done, because the command needs `--yes`.
     Unconfirmed(String),
@@ -153,7 +153,7 @@ fn client_sentence(error: &Error) -> String {
     format!("{}{}{}{}", safe(&error.to_string()), about(error), details(error), id.unwrap_or_default())
 }
 
-/// Returns text that names the topic and partition that an error concerns, unless its message already names them.
+/// Formats the topic and partition of an error, unless the error's message already names them.
 fn about(error: &Error) -> String {
     let Some(problem) = error.problem() else { return String::new() };
     let topic =

@@ -48,7 +48,7 @@ impl OutageNotice {
 mod tests {
     use super::*;
 
-    /// Each outage has one notice at its start and one at its end. A node without requests has no outage.
+    /// Each outage has one notice at its start and one at its end. No outage is reported while no requests are sent.
     #[test]
     fn an_outage_is_reported_once() {
         let mut outage = OutageNotice::default();

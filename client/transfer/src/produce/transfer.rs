@@ -32,7 +32,7 @@ use crate::terminal::output::Output;
 const PENDING_MAX: usize = 200_000;
 /// How long to wait for acknowledgements after a signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long `produce` waits for acknowledgements after a signal before it tells the user why it has not exited.
+/// The delay between a signal and the notice that `produce` is still waiting for acknowledgements.
 const STOP_NOTE_AFTER: Duration = Duration::from_secs(1);
 /// How long to wait for pending deliveries to resolve after the producer is aborted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ pub struct Transfer<'s> {
     positions: String,
     /// The error that stopped the printing of the acknowledged records' partitions and offsets.
     output_error: Option<String>,
-    /// The error of the first record in the input that failed to be written.
+    /// The error of the first failed record, in input order.
     failed: Option<ProducerError>,
     outage: OutageNotice,
     check: Interval,

@@ -76,8 +76,8 @@ impl<R: BufRead> Elements<R> {
         Self { is_many: true, ..Self::new(input, element_bytes_max) }
     }
 
-    /// Reads the next element into `element`, which is emptied first. Returns the line at which it begins, or `None`
-    /// after the last. The caller checks that it is valid JSON.
+    /// Reads the next element into `element`, which is emptied first. Returns the line at which the element begins, or
+    /// `None` after the last element. The caller checks that the element is valid JSON.
     pub(crate) fn next(&mut self, element: &mut Vec<u8>) -> Result<Option<u64>, InputError> {
         element.clear();
         loop {

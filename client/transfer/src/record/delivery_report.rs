@@ -243,7 +243,7 @@ mod tests {
         );
     }
 
-    /// After a failure the counts are exact: written without a gap, written behind it, uncertain, failed.
+    /// After a failure the counts are exact: records written before and after it, uncertain ones and failed ones.
     #[test]
     fn counts_after_a_failure() {
         let mut report = DeliveryReport::default();

@@ -117,8 +117,8 @@ fn send_chunk(chunk: &RefCell<Chunk>, sender: &Sender) -> Result<(), std::io::Er
     sender.blocking_send(Ok(full)).map_err(|_| std::io::Error::other("nobody listens"))
 }
 
-/// Wraps the input so that the records parsed so far go to the producer before each read, because a read may block. It
-/// never reads again after the end of the input.
+/// Wraps the input so that the records parsed so far go to the producer before each read, because a read may block. The
+/// wrapper never reads again after the end of the input.
 struct SendBeforeRead<'s, R> {
     input: R,
     /// Whether the input has reported its end. A terminal must not be read again after Ctrl-D: the read would wait for
@@ -161,7 +161,7 @@ mod tests {
         chunks
     }
 
-    /// A line is sent on before the next one is read.
+    /// Each line is passed to the producer before the next line is read.
     #[test]
     fn lines_are_sent_at_once() {
         let (reader, mut writer) = std::io::pipe().unwrap();

@@ -44,7 +44,7 @@ pub enum InputFormat {
     Raw,
 }
 
-/// The changes that `produce` flags, such as `--key` and `--partition`, apply to each input record.
+/// The changes to make to each input record. They come from flags of `produce`, such as `--key` and `--partition`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordOverrides {
     /// The key to give records that have no key in the input.
@@ -292,7 +292,7 @@ mod tests {
         );
     }
 
-    /// The flags add to records, and do not replace their own fields.
+    /// Flags add fields to a record, but do not replace fields that the record already has.
     #[test]
     fn additions() {
         let additions = RecordOverrides {

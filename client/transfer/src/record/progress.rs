@@ -62,7 +62,7 @@ impl Progress {
 }
 
 /// A wrapper for standard error that reports a reduced terminal width. This leaves room for the `^C` that the terminal
-/// prints after the progress bar, which would otherwise wrap and keep the bar from being erased.
+/// prints after the progress bar. Otherwise the line would wrap, and the bar could not be erased.
 #[derive(Debug)]
 struct NarrowTerminal;
 

@@ -1,7 +1,7 @@
 //! Reads records of several partitions with the client's consumer, and filters them.
 //!
-//! Without `--follow`, partitions are read one after the other, so the output is always the same. With it, records come
-//! as they arrive, and the reader waits for a server that does not respond.
+//! Without `--follow`, partitions are read one after the other, so the output is always the same. With `--follow`,
+//! records are returned as they arrive, and the reader keeps waiting if a server does not respond.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;

@@ -117,8 +117,8 @@ impl<R: BufRead> Rows<R> {
     /// Reads the header line of `input`. With `infer`, numbers, `true` and `false` become JSON values; otherwise every
     /// field is a string.
     ///
-    /// Spreadsheets write empty fields after the last column. Columns without a name at the end of the header line are
-    /// not read.
+    /// Spreadsheets write empty fields after the last column. Trailing columns that have no name in the header line are
+    /// therefore not read.
     pub(crate) fn new(
         input: R,
         delimiter: Option<u8>,

@@ -60,7 +60,7 @@ impl<R: BufRead> Read for RowInput<R> {
     }
 }
 
-/// Tracks quotes in the same way as the CSV reader, which does not report input that ends inside quotes.
+/// Tracks quotes by the CSV reader's rules, because that reader does not report an unclosed quote at the end of input.
 #[derive(Debug)]
 struct Quotes {
     delimiter: u8,

@@ -240,7 +240,7 @@ mod tests {
         assert!(piece.capacity() <= 1 << 18, "{}", piece.capacity());
     }
 
-    /// The first of two delimiters ends the piece. Its line is that of its start.
+    /// The first of two delimiters ends the piece. A piece is numbered by the line on which it starts.
     #[test]
     fn first_delimiter() {
         let mut splitter = Splitter::new(&b"a\nb::c\nd"[..], 100);

@@ -85,7 +85,7 @@ mod tests {
         }
     }
 
-    /// An error has its line. After a text that was cut off, reading can start at the next line.
+    /// An error reports its line number. After a truncated JSON value, reading can start at the next line.
     #[test]
     fn errors() {
         for (input, line, help) in [

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 /// This node's latest contact with a leader, or with a candidate that it voted for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaderContact {
-    /// The sender's Raft vote (its term and node id). It is marked as committed if the sender is a leader rather than a
-    /// candidate.
+    /// The sender's Raft vote (its term and node id). The vote is marked as committed if the sender is a leader rather
+    /// than a candidate.
     pub(super) vote: Vote<u64>,
     pub(super) at: Instant,
 }
@@ -31,7 +31,7 @@ pub(super) struct Writes {
 #[derive(Debug)]
 pub(super) struct Contacts {
     heard: Mutex<LeaderContact>,
-    /// For each member, the time at which this leader sent the latest request that the member accepted.
+    /// The send time of the latest request that each member has accepted from this leader.
     accepted: Mutex<BTreeMap<u64, Instant>>,
     writes: Mutex<Writes>,
     /// Set while this node leads the quorum but gets no responses from a majority. The node then stops sending Raft

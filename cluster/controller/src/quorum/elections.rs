@@ -8,11 +8,12 @@
 //!   leader   no majority responds ──> demoted, sends no entries ── a majority responds again ──> sends entries
 //! ```
 //!
-//! An isolated voter fails its pre-vote and does not raise its term, so it does not disrupt the leader when it returns.
+//! An isolated voter fails its pre-vote and does not raise its term, so its return does not disrupt the leader.
 //!
 //! A restarted voter may have been restored from an older copy of its store. An election that needs its vote therefore
-//! asks all voters first, and waits a few seconds for any that are still starting. If the store is known to be an older
-//! copy, or the responding voters were offline and cannot tell, the election waits indefinitely for the missing voters.
+//! asks all voters first, and waits a few seconds for any that are still starting. The election waits indefinitely for
+//! the missing voters if the store is known to be an older copy, or if the responding voters cannot rule that out
+//! because they were offline.
 //!
 //! No timer waits for a disk. While slow disks delay heartbeats or their responses, the leader sends keep-alives.
 
@@ -298,8 +299,8 @@ impl Elections {
             .then(|| u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Starts a Raft election, and returns whether it did. It does not if this node is blocked on its disk, or has
-    /// heard from a leader or candidate since `heard`.
+    /// Tries to start a Raft election, and returns whether one started. None starts if this node is blocked on its
+    /// disk, or has heard from a leader or candidate since `heard`.
     ///
     /// The votes are requested twice, because openraft's timeout is too short for a slow disk. The first request, sent
     /// here, gives each voter time to store its vote. The voter can then grant openraft's own request without a disk

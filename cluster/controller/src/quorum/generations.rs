@@ -26,8 +26,8 @@ pub(crate) struct StoreGeneration {
     /// make an outdated store look current, because a node gets a new broker epoch only after its metadata has caught
     /// up.
     pub(super) broker_epoch: u64,
-    /// A counter that the process increments each time it saves the store generation. It orders the generations within
-    /// one broker epoch.
+    /// A counter that the process increments each time it saves the store generation. The counter orders the
+    /// generations within one broker epoch.
     pub(super) count: u64,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct GenerationTracker {
 
 struct State {
     known: StoreGenerations,
-    /// The latest value of this node's store generation counter that this process has written to disk.
+    /// This node's store generation, as last written to disk by this process.
     own: Option<StoreGeneration>,
 }
 

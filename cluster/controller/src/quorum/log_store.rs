@@ -1,7 +1,7 @@
 //! openraft's log, stored with `storage::kv`.
 //!
-//! A write that Raft relies on is on the disk when its call returns. The blocking calls run on tokio's blocking
-//! threads.
+//! If Raft relies on a write, the call returns only after the data is on disk. The blocking calls run on tokio's
+//! blocking threads.
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};

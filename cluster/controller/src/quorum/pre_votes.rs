@@ -61,7 +61,8 @@ pub(super) struct PreVote {
     /// Whether the voter's log is ahead of the candidate's.
     pub(super) is_ahead: bool,
     /// Whether the voter's Raft log lacks the voter's own registration. A node goes online only after applying its
-    /// registration, so for a voter that went online this proves that the log has lost entries.
+    /// registration. If the voter has been online, a missing registration therefore proves that its log has lost
+    /// entries.
     pub(super) lacks_registration: bool,
     /// Milliseconds since the voter started; `None` once it has known a leader.
     pub(super) restarted_ms: Option<u64>,
@@ -77,7 +78,7 @@ pub(super) struct PreVotes {
     /// The set of voters or, during a membership change, both the old and the new set.
     configs: Vec<BTreeSet<u64>>,
     replies: BTreeMap<u64, Option<PreVote>>,
-    /// The voters whose node has responded with a different metadata store, as it does after losing its disk.
+    /// The voters that have responded with a different metadata store id, as happens after a node loses its disk.
     pub(super) replaced: BTreeSet<u64>,
 }
 

@@ -50,8 +50,8 @@ impl RaftTimeouts {
         self.election - self.heartbeat / 2
     }
 
-    /// How long a voter that has restarted waits for voters that do not respond, before it takes part in an election
-    /// without them.
+    /// How long a restarted voter waits for unresponsive voters. After this time, it takes part in an election without
+    /// them.
     pub(super) fn start_grace(&self) -> Duration {
         self.election * 8
     }
@@ -70,7 +70,7 @@ impl RaftTimeouts {
     }
 
     /// Extra time allowed for the disk writes of an election, estimated from the duration of this node's `last_write`.
-    /// It grows with the number of failed `attempts`.
+    /// The extra time grows with the number of failed `attempts`.
     pub(super) fn slack(&self, last_write: Duration, attempts: u32) -> Duration {
         let backoff = self.election * ((1 << attempts.clamp(1, 4)) / 2 - 1);
         (4 * last_write + backoff).min(32 * self.election)
@@ -169,8 +169,8 @@ impl RaftConfig {
 mod tests {
     use super::*;
 
-    /// Candidates that began new terms before their calls to a dead voter have failed would never win. Such timeouts
-    /// are refused.
+    /// A candidate would never win if it began a new term before its vote request to a dead voter had timed out.
+    /// Timeout settings that allow this are rejected.
     #[test]
     fn trap_a_vote_must_end_before_the_next_election() {
         let base = RaftTimeouts::default();
@@ -184,7 +184,8 @@ mod tests {
     }
 
     /// openraft draws its election timeout once for each process, so two voters can tie again and again. Here each
-    /// election has a new draw, the ranges of two voters do not overlap, and the lease ends before all of them.
+    /// election gets a new random timeout, the voters' timeout ranges do not overlap, and the lease ends before any
+    /// timeout.
     #[test]
     fn trap_election_timeouts_cannot_tie() {
         let timeouts = RaftTimeouts::default();

@@ -27,7 +27,7 @@ pub(super) fn healthy_nodes(image: &MetadataImage) -> HealthyNodes {
 #[derive(Debug)]
 struct RejoinedNode {
     since: u64,
-    /// When the preferred leader election for this node, which has come back online, is due; `None` once it has run.
+    /// When the preferred leader election after this node's return is due; `None` once the election has run.
     due_at: Option<Instant>,
 }
 

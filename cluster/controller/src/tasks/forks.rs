@@ -16,7 +16,7 @@ use uuid::Uuid;
 pub(super) const OWN_FORK: &str = "the controller lacks metadata changes that this node has applied; keep this node's \
                          data directory, because it may be the only up-to-date copy";
 
-/// Identifies a node's latest registration in the metadata log. Nodes compare it to detect diverged histories.
+/// Identifies a node's latest registration in the metadata log. Nodes compare these to detect diverged histories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Registration {
     version: u64,

@@ -66,8 +66,7 @@ impl Controller {
         }
     }
 
-    /// Sends one heartbeat to the controller, and returns whether it responded. Returns false without sending in these
-    /// cases:
+    /// Sends one heartbeat, and returns whether the controller responded. Returns false without sending in these cases:
     ///
     /// - This node knows no controller or no cluster id.
     /// - Its metadata log has diverged from the controller's.
@@ -154,7 +153,7 @@ impl Controller {
         Ok(status_after(&me, self.quorum.why_no_election().as_deref(), addresses.keys().zip(&replies)))
     }
 
-    /// The addresses of all other nodes that this node knows of, with the nodes that are expected there.
+    /// The known addresses of all other nodes, each with the node that is expected at that address.
     fn addresses(&self, me: &NodeInfo) -> BTreeMap<String, Option<NodeId>> {
         let seeds = self.config.seeds.iter().map(|address| (address.clone(), None));
         let initial_voters = self.config.initial_voters.iter().map(|(node, address)| (address.clone(), Some(*node)));
@@ -196,8 +195,8 @@ impl Controller {
     }
 }
 
-/// Evaluates the replies to this node's requests to join the cluster. Returns `None` if it was accepted, and otherwise
-/// the reason why it must wait or was refused.
+/// Evaluates the replies to this node's requests to join the cluster. Returns `None` if the node was accepted, and
+/// otherwise the reason why it must wait or was refused.
 fn status_after<'a>(
     me: &NodeInfo,
     why_no_election: Option<&str>,

@@ -23,8 +23,8 @@ use super::{Controller, voters};
 /// The maximum number of metadata quorum members. It is limited because the leader sends every log entry to every
 /// member.
 const MEMBERS_MAX: usize = 128;
-/// How long a node waits for a membership change to appear in its own metadata. A timeout is needed because a node
-/// never receives the change that removes it.
+/// How long a node waits for a membership change to appear in its own metadata. A timeout is needed because a removed
+/// node never receives the metadata entry for its own removal.
 const SHOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Controller {

@@ -60,8 +60,8 @@ pub(super) struct Heartbeat {
 /// The body of a `NodeLease` request, which renews or revokes a node's permission to serve clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseCall {
-    /// A metadata version that the receiver briefly waits for before it replies, so that the sender learns when a
-    /// change has reached the receiver.
+    /// Before replying, the receiver waits briefly until its metadata has reached this version. The sender thus learns
+    /// when a change has reached the receiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) awaited: Option<u64>,
     /// A node that the controller is about to fence.
@@ -84,8 +84,8 @@ pub(super) struct LeaseReply {
     /// The responder's metadata version. The requesting node may count this reply as a renewal of its lease only once
     /// its own metadata has reached this version. To refuse the renewal, the responder sends `u64::MAX`.
     pub(super) version: u64,
-    /// If the request revoked a node's lease, how much longer the responder's last renewal of that lease stays valid.
-    /// The controller waits for the lease to expire before it fences the node.
+    /// The time left on the responder's last renewal of a node's lease, if the request revoked that lease. The
+    /// controller waits for the lease to expire before it fences the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lease_left: Option<std::time::Duration>,
     /// The hash of the metadata at `version`, if the node has computed it.

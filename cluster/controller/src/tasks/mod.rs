@@ -1,5 +1,6 @@
 //! The tasks that make several nodes a cluster. Each node with a peer listener runs them; the leader of the metadata
-//! quorum is the active controller. They only propose commands: [`tidegate_machines::metadata::state`] decides.
+//! quorum is the active controller. The tasks only propose commands, which [`tidegate_machines::metadata::state`]
+//! accepts or rejects.
 //!
 //! | module | runs on | subject |
 //! |---|---|---|
@@ -68,8 +69,8 @@ pub struct MemberConfig {
     pub peer_address: String,
     /// The cluster that the node is configured for, or that its data directory belongs to.
     pub cluster_id: Option<ClusterId>,
-    /// The id and secret to use if this node bootstraps a cluster. `None` if its data directory has already belonged to
-    /// a cluster.
+    /// The id and secret to use if this node bootstraps a cluster. `None` if the node's data directory has already
+    /// belonged to a cluster.
     pub new_cluster: Option<(ClusterId, ClusterSecret)>,
     /// The nodes that bootstrap a cluster together, with their peer addresses. The first of them creates the cluster if
     /// all have empty stores.

@@ -1,6 +1,6 @@
 //! Renews this node's lease, without which it may not serve clients. The node periodically asks the other members for
-//! their metadata versions, and holds the lease while it is up to date with a majority of the voters. Members respond
-//! without accessing their disks.
+//! their metadata versions, and holds the lease while its own metadata is up to date with a majority of the voters.
+//! Members respond without accessing their disks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -105,8 +105,8 @@ impl Controller {
         }
     }
 
-    /// Starts a round of requests to renew this node's lease (its permission to serve clients), and returns clients for
-    /// the members to ask.
+    /// Starts a round of requests to renew this node's lease (its permission to serve clients), and returns an RPC
+    /// client for each member that is to be asked.
     fn begin_round(&self, image: &MetadataImage, membership: &QuorumMembership, now: Instant) -> Vec<PeerClient> {
         let others = membership.members.keys().filter(|node| **node != self.identity().node_id);
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();

@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// A node that is fenced before the timeout ends is not reported. One that was reported stays so until it answers.
+    /// A node that is fenced before the timeout is not reported. A reported node remains reported until it responds.
     #[test]
     fn only_online_nodes_become_unreachable() {
         let start = Instant::now();

@@ -22,7 +22,7 @@ struct NodeSession {
     behind: Option<MetadataLag>,
 }
 
-/// A metadata version that a node has not applied yet, and since when that is known.
+/// A metadata version that a node has not applied yet, and the time at which the controller noticed the lag.
 #[derive(Debug, Clone, Copy)]
 struct MetadataLag {
     version: u64,
@@ -54,8 +54,8 @@ impl NodeSessions {
         }
     }
 
-    /// Updates the list of nodes from which the controller expects heartbeats. Each comes with the metadata version at
-    /// which it was last registered, fenced or unfenced.
+    /// Updates the list of nodes from which the controller expects heartbeats. Each node comes with the metadata
+    /// version at which it was last registered, fenced or unfenced.
     ///
     /// Call this frequently. After a gap of half of `timeout`, all sessions restart, because the controller may have
     /// been paused and missed heartbeats.

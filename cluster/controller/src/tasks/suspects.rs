@@ -11,7 +11,7 @@ use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 use tidegate_types::NodeId;
 use tokio::sync::Notify;
 
-/// The maximum number of nodes tracked as possibly down. A limit is needed because other nodes supply ids too.
+/// The maximum number of nodes tracked as possibly down. A limit is needed because other nodes report suspects too.
 const SUSPECTS_MAX: usize = 1_000;
 
 /// The nodes that are suspected to be down. One task can wait for additions.

@@ -7,7 +7,7 @@ use tidegate_types::{BatchBuilder, Encoding, Limits, RecordBatch, RecordSetBuild
 use super::machine::{BatchKind, CallBatch, StateMachine};
 
 /// The maximum size of a record batch that a coordinator writes, not counting the key of its last record. The records
-/// of any single client request fit, so after a crash the log contains either all of them or none.
+/// of any single client request fit in one batch, so after a crash the log contains either all of them or none.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 
 /// Encodes the log records that a coordinator has produced, in order, into as few record batches as possible.

@@ -31,8 +31,8 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     type Call: Clone + Message + Send + Sync;
     type Reply: Message + Send;
     type Record: Send + Sync;
-    /// Work that the state machine needs done outside its own partition, such as writing transaction markers. The
-    /// result comes back to it as a request.
+    /// Work that the state machine needs done outside its own partition, such as writing transaction markers. The state
+    /// machine receives the result as a request.
     type Effect;
 
     /// Creates the empty machine for a partition that this node leads in the given leader epoch. The log is replayed
@@ -45,7 +45,7 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     fn encode(record: &Self::Record) -> (Vec<u8>, Option<Vec<u8>>);
 
     /// The approximate size of a log record in bytes, or 0 for record types that are always small. The coordinator uses
-    /// it to limit the size of one log write.
+    /// the size to limit the size of one log write.
     fn large_bytes(_record: &Self::Record) -> usize {
         0
     }
@@ -87,7 +87,7 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     ) -> Result<CallResponse<Self::Reply>, Error>;
 
     /// Returns the follow-up work that the latest requests have caused, such as sending transaction markers. The work
-    /// starts once their log records are acknowledged, and is cancelled if the coordinator stops.
+    /// starts once the log records of those requests are acknowledged, and is cancelled if the coordinator stops.
     fn take_effects(&mut self) -> Vec<Self::Effect> {
         Vec::new()
     }
@@ -108,7 +108,7 @@ pub trait StateMachine: Default + Send + Sync + 'static {
 }
 
 /// The kind of record batch in which a record is written. The partition does not check the producers of these batches,
-/// because the state machine already has.
+/// because the state machine has already checked them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchKind {
     Plain,

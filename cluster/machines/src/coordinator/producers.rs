@@ -10,7 +10,7 @@ use tidegate_types::producer_id::sequence_after;
 use tidegate_types::{GroupId, LeaderEpoch, Offset, ProducerEpoch, ProducerSequence, Timestamp};
 
 /// Bounds the memory used to remember producers' fenced epochs. After a producer ends a transaction, its late writes
-/// are rejected at least until about this many other producers have ended one.
+/// are rejected at least until about `EPOCHS_MAX` other producers have ended their transactions.
 const EPOCHS_MAX: usize = 14_000;
 
 /// A transaction that has records in the log but no commit or abort marker yet.
@@ -41,8 +41,8 @@ pub struct Producers {
 }
 
 impl Producers {
-    /// Starts with the producer epochs that the partition knows. A replay alone would miss the epochs whose markers
-    /// compaction has removed.
+    /// Starts with the producer epochs that the partition knows. A replay alone would miss an epoch if compaction has
+    /// removed its transaction marker.
     pub(crate) fn with_epochs(known: Vec<ProducerEpoch>) -> Self {
         Self { older_epochs: known.into_iter().map(|it| (it.id, it.epoch)).collect(), ..Self::default() }
     }

@@ -1,7 +1,7 @@
 //! Limits the size of a coordinator's state, in total and per user.
 //!
-//! The per-user limit follows the same rule as a node's resource limits. There are no permits and nothing waits,
-//! because a coordinator rebuilds its state from the log and rejects a request that does not fit.
+//! The per-user limit follows the same rule as a node's resource limits. Usage is not tracked with permits, because a
+//! coordinator rebuilds its state from the log. A request that does not fit is rejected instead of waiting.
 
 use std::collections::BTreeMap;
 

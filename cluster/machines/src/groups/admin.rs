@@ -171,8 +171,9 @@ impl GroupCoordinator {
         })
     }
 
-    /// Returns commits of offset 0 for the partitions that a group's first commit in a topic leaves out, so that the
-    /// group gets an offset in every partition. Skips partitions for which an open transaction has written an offset.
+    /// A group's first commit in a topic may leave out some partitions. Returns a commit of offset 0 for each of those,
+    /// so that the group gets an offset in every partition. Skips partitions for which an open transaction has written
+    /// an offset.
     pub(super) fn left_out(&self, id: &GroupId, commits: &[(TopicId, OffsetCommit)]) -> Vec<(TopicId, OffsetCommit)> {
         let group = self.groups.get(id);
         let mut new_topics: BTreeMap<_, _> =
@@ -238,8 +239,8 @@ impl GroupCoordinator {
         })
     }
 
-    /// Deletes the groups that have been empty for `offsets.retention.minutes`, and a group's offsets in topics that it
-    /// has not read for that long.
+    /// Deletes the groups that have been empty for `offsets.retention.minutes`. Also deletes a group's offsets in a
+    /// topic if the group has not read the topic for that long.
     pub(super) fn expire_groups(&mut self, batch: &mut CallBatch) {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
         let latest = batch.time_for_ages.millis().saturating_sub(retention);
@@ -268,7 +269,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Deletes a group's offsets in a topic that no member reads. The group need not have any.
+    /// Deletes a group's offsets in a topic that no member reads. It is not an error if there are no such offsets.
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`], [`TransactionError::Conflict`].

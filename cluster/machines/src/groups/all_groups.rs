@@ -27,8 +27,8 @@ pub(super) type CallBatch = crate::coordinator::CallBatch<LogEntry>;
 /// node can run all 50 coordinators.
 pub type GroupMemory = StateLimit<{ 256 << 20 }, { 32 << 20 }>;
 
-/// The state of all groups in one partition. It already reflects the records of the current [`CallBatch`], which have
-/// not been written yet.
+/// The state of all groups in one partition. The state already reflects the records of the current [`CallBatch`],
+/// although they have not been written yet.
 #[derive(Debug, Default)]
 pub struct GroupCoordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
@@ -310,7 +310,8 @@ impl GroupCoordinator {
     /// Returns a channel that signals when the member's assignment changes, so that a long poll can end early.
     ///
     /// The coordinator numbers a member's heartbeats and polls, and `call` is the number of the waiting request.
-    /// Returns `None` if the member has no session, or if its session has not reached that number.
+    /// Returns `None` if the member has no session, or if `call` is higher than the number of the member's latest
+    /// request.
     pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
         self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())
     }
@@ -370,7 +371,7 @@ impl GroupCoordinator {
     }
 
     /// Lets a joining static member replace an active member that has the same instance id. The active member is marked
-    /// as having left temporarily, so that the join that follows inherits its partitions.
+    /// as having left temporarily, so that the new member inherits its partitions when it joins.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].

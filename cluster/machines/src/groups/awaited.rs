@@ -1,5 +1,5 @@
-//! Awaited topics: topics that do not exist yet but that a group expects to read, even though no current member
-//! subscribes to them.
+//! Awaited topics. Such a topic does not exist yet, and no current member subscribes to it, but the group expects to
+//! read it.
 //!
 //! When such a topic is created, the group gets offset 0 in it. The topic's records therefore count towards the group's
 //! lag, backups include the offset, and a member that returns skips no records.
@@ -50,8 +50,8 @@ impl GroupChange<'_> {
         self.set_awaited(by_value.into_iter().rev().take(AWAITED_MAX).collect());
     }
 
-    /// Makes the group read newly created topics from the start, if it had subscribed to them before they existed.
-    /// Commits offset 0 in partition 0 of each; [`GroupChange::complete_topics`] then covers the other partitions.
+    /// Makes the group read new topics from the start, if it had subscribed to them before they were created. Commits
+    /// offset 0 in partition 0 of each; [`GroupChange::complete_topics`] then covers the other partitions.
     pub(super) fn begin_awaited(&mut self, new: &[&Topic], wall: Timestamp) {
         if new.is_empty() {
             return;

@@ -15,8 +15,8 @@ use super::membership::MemberEpoch;
 use super::state::CommittedOffset;
 
 const VERSION: u8 = 1;
-/// The format version of a cursor that includes each partition's tombstone horizon. Compaction can remove tombstones
-/// below that offset without this reader missing a deletion.
+/// The format version of a cursor that includes each partition's tombstone horizon. The horizon is the offset below
+/// which compaction can remove tombstones without the reader missing a deletion.
 const VERSION_WITH_HORIZONS: u8 = 3;
 /// The version byte of a cursor that also stores the member's start offsets in newly assigned partitions.
 const VERSION_WITH_ORIGINS: u8 = 5;
@@ -51,8 +51,8 @@ pub struct GroupCursor {
     pub presented: MemberEpoch,
     pub positions: BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
     /// The offset at which the member started to read each partition that was newly assigned in this poll. A
-    /// transaction that commits this cursor checks the group's committed offsets against these, to detect that another
-    /// consumer has committed in the meantime.
+    /// transaction that commits this cursor checks the group's committed offsets against these start offsets, to detect
+    /// that another consumer has committed in the meantime.
     pub origins: BTreeMap<(TopicId, PartitionIndex), Offset>,
 }
 

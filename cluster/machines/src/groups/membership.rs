@@ -21,18 +21,18 @@ use super::kafka_calls::MemberProtocol;
 use super::log_record::GroupRecord;
 use super::state::{Group, GroupSubscription, Ownership, has, partitions};
 
-/// The version of its assignment that a member sends with each request.
+/// The version of a member's assignment. The member sends it with each request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberEpoch {
     /// The member epoch that the client last received.
     pub epoch: i32,
-    /// The id of the last request to give up partitions that the member has completed; 0 if there was none.
+    /// The id of the last partition revocation that the member has completed; 0 if there was none.
     pub revocation: i32,
 }
 
 impl Group {
-    /// The assignor that the group uses: that chosen by its HTTP members or, if there are none, the one that most
-    /// KIP-848 members prefer.
+    /// The assignor that the group uses. The HTTP members choose it. In a group without HTTP members, it is the one
+    /// that most KIP-848 members prefer.
     pub(super) fn assignor(&self) -> Assignor {
         let of = |protocol| self.subscriptions.values().filter(move |it| it.protocol == protocol).map(|it| it.assignor);
         let votes = |assignor: &Assignor| of(MemberProtocol::Consumer).filter(|named| named == assignor).count();
@@ -148,7 +148,7 @@ impl GroupChange<'_> {
         true
     }
 
-    /// Lets `member` replace another static member that has the same instance id, by marking the other member as having
+    /// Lets `member` replace another static member that has the same instance id. The other member is marked as having
     /// left temporarily.
     ///
     /// # Errors

@@ -31,8 +31,8 @@ impl GroupCoordinator {
         group.offsets.values().chain(pending).map(|offset| offset.topic_id).chain(missed).collect()
     }
 
-    /// Stores offset 0 for the partitions of the group's topics that have no offset, unless the group's owner has
-    /// reached its memory limit. Skipping them is harmless, because a missing offset is treated as 0.
+    /// Stores offset 0 for the partitions of the group's topics that have no offset, unless the user that owns the
+    /// group has reached its memory limit. Storing nothing is harmless, because a missing offset is treated as 0.
     pub(super) fn complete_offsets(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
         if self.memory.has_room(owner, 1, owner.is_some()) {
@@ -66,8 +66,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Deletes the offsets of deleted topics. The group remembers their names, so that it reads a recreated topic from
-    /// offset 0.
+    /// Deletes the offsets of deleted topics. The group remembers the topic names, so that it reads a recreated topic
+    /// from offset 0.
     pub(super) fn drop_deleted_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
         let is_stale = |name: &TopicName, offset: &CommittedOffset| {
             image.topic(name.as_str()).is_none_or(|topic| topic.id != offset.topic_id)

@@ -22,8 +22,8 @@ pub(super) struct Addition<'c> {
 }
 
 impl Addition<'_> {
-    /// Estimates how many bytes of memory this request adds to the group. An entry that replaces an existing one counts
-    /// only by how much larger it is. `pending_for` is the producer id if the offsets are committed in a transaction.
+    /// Estimates how many bytes of memory this request adds to the group. If an entry replaces an existing one, only
+    /// the increase in size counts. `pending_for` is the producer id if the offsets are committed in a transaction.
     pub(super) fn growth(&self, group: &Group, pending_for: Option<i64>) -> Growth {
         let mut more = 0;
         if let Some((member, subscription)) = self.member {
@@ -78,7 +78,7 @@ impl GroupCoordinator {
         self.with_growth(batch, id, &growth, store)
     }
 
-    /// Runs an operation on a group if the memory that it adds fits within the limit of the user that owns the group.
+    /// Runs an operation on a group if the additional memory fits within the limit of the user that owns the group.
     /// Unlike [`GroupCoordinator::with_room`], takes a size that is already computed.
     pub(super) fn with_growth<T>(
         &mut self,

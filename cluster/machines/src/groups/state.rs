@@ -78,8 +78,8 @@ pub struct Ownership {
     pub assigned: Assignment,
     /// The partitions that the member has to give up.
     pub revoking: Assignment,
-    /// Identifies the pending request that the member give up the partitions in `revoking`. The value is the group's
-    /// target epoch when the request was made, or 0 if no request is pending.
+    /// Identifies the pending request that asks the member to give up the partitions in `revoking`. The value is the
+    /// group's target epoch when the request was made, or 0 if no request is pending.
     pub revocation: i32,
     /// Whether the member is known not to be processing records. After a failover, the new coordinator then removes a
     /// silent member after its session timeout, instead of allowing it `max_poll_interval_ms`.
@@ -131,7 +131,8 @@ pub struct CommittedOffset {
     pub metadata: String,
     /// When the offset was committed.
     pub committed_at: Timestamp,
-    /// The topic's id at the time of the commit. It keeps the offset from applying to a later topic with the same name.
+    /// The topic's id at the time of the commit. The id keeps the offset from applying to a later topic with the same
+    /// name.
     pub topic_id: TopicId,
     /// When the coordinator noticed that the group has members but none of them reads the topic. The offset's retention
     /// time counts from this moment.
@@ -329,9 +330,9 @@ impl Group {
         self.put_pending(key, all);
     }
 
-    /// Commits or discards the offsets that a transaction has written. Returns true if one of their partitions is
-    /// unassigned or had no committed offset. The coordinator may then have to assign that partition or store a start
-    /// offset. Both actions are postponed while a transaction is open.
+    /// Commits or discards the offsets that a transaction has written. Returns true if one of the affected partitions
+    /// is unassigned or had no committed offset. The coordinator may then have to assign that partition or store a
+    /// start offset, because it postpones both actions while a transaction is open.
     pub(super) fn apply_marker(&mut self, producer_id: i64, outcome: Outcome) -> bool {
         let own = self.pending.iter().filter_map(|(key, all)| {
             let place = all.iter().position(|pending| pending.producer_id == producer_id)?;
@@ -440,7 +441,7 @@ impl Group {
         self.owners.get(&(topic, partition))
     }
 
-    /// Whether the member is active and joined with this same request, which is therefore a retry.
+    /// Whether this join is a retry: the member is active, and has already joined with the same request.
     pub(super) fn has_joined(&self, member: &MemberId, subscription: &GroupSubscription) -> bool {
         let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_away());
         is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)

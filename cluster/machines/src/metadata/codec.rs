@@ -5,9 +5,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_model::metadata::version::Versions;
 
-/// The version byte that precedes a stored metadata value. One record, which describes the cluster itself, has the
-/// cluster version there instead. That keeps an older release from loading the metadata after an upgrade has been
-/// finalized.
+/// The version byte that precedes a stored metadata value. The record that describes the cluster itself starts with the
+/// cluster version instead. An older release rejects a version that it does not know, so it cannot load the metadata
+/// after an upgrade has been finalized.
 const FIRST_VERSION: u8 = 1;
 /// The highest version that this program reads.
 const VERSION: u8 = Versions::SUPPORTED.max;
@@ -36,7 +36,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     encode_as(FIRST_VERSION, value)
 }
 
-/// Encodes a value so that releases that do not support `version` reject it.
+/// Encodes a value with the version byte `version`. A release that does not support this version rejects the value.
 pub(super) fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     let mut bytes = vec![version];
     match serde_json::to_writer(&mut bytes, value) {
@@ -59,7 +59,7 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
 mod tests {
     use super::*;
 
-    /// A value with another version, or without bytes, is refused with an error that names it.
+    /// A value that is empty or has another version is refused. The error says which kind of value was being read.
     #[test]
     fn what_cannot_be_read_is_refused() {
         assert_eq!(encode(&7), b"\x017");

@@ -130,8 +130,8 @@ impl Rules<'_> {
     }
 
     /// Records the leader's confirmation that all in-sync replicas have reached `log_end`. If the ISR has the minimum
-    /// size, the high watermark may now advance without the other replicas, so they are no longer eligible to become
-    /// leader.
+    /// size, the high watermark may now advance without the other replicas, so the replicas outside the ISR are no
+    /// longer eligible to become leader.
     pub(super) fn confirm(&self, partition: &mut PartitionState, log_end: LogEnd) {
         if partition.in_sync.len() >= partition.in_sync_min(self.config) {
             partition.eligible.clear();

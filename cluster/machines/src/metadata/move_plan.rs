@@ -123,8 +123,8 @@ impl Nodes<'_> {
         free.min_by_key(|node| self.cost(*node, others))
     }
 
-    /// Moves each replica for which another node gives a better balance, followers before leaders. Returns whether any
-    /// has moved.
+    /// Moves a replica to another node wherever that improves the balance. Followers are moved before leaders. Returns
+    /// whether any replica has moved.
     fn spread_replicas(&mut self, topic: &mut TopicReplicas) -> bool {
         self.load.begin_topic(topic.iter().flatten());
         let mut has_moved = false;
@@ -144,8 +144,8 @@ impl Nodes<'_> {
     }
 }
 
-/// In each partition, makes the replica whose node leads the fewest other partitions the preferred leader. Returns
-/// whether any leader changed.
+/// Chooses each partition's preferred leader: the replica whose node leads the fewest other partitions. Returns whether
+/// any leader changed.
 fn spread_leaders(topic: &mut TopicReplicas, leaders: &mut Load) -> bool {
     leaders.begin_topic(topic.iter().filter_map(|replicas| replicas.first()));
     let mut has_changed = false;
@@ -173,7 +173,7 @@ mod tests {
         text.split(' ').map(replicas).collect()
     }
 
-    /// Each letter is the rack of the node at its place. `.` is a node without a rack, and `-` one that is left out.
+    /// Each character stands for one node. A letter is its rack, `.` means no rack, and `-` leaves the node out.
     fn racks(text: &str) -> Racks {
         let chosen = (1..).zip(text.chars()).filter(|(_, rack)| *rack != '-');
         chosen.map(|(node, rack)| (NodeId::new(node), (rack != '.').then(|| rack.into()))).collect()

@@ -82,8 +82,8 @@ pub enum QueueCall {
         choice: DeadLetterChoice,
     },
     Heartbeat(Heartbeat),
-    /// Sent by the task that reads the queue's partitions. It reports the records that it has read, and gets a plan of
-    /// the offsets to read next.
+    /// Sent by the task that reads the queue's partitions. The task reports the records that it has read, and gets a
+    /// plan of the offsets to read next.
     ///
     /// `generation` is the version of the plan that the task followed; results from an outdated plan are ignored. A
     /// request without results is a long poll, which waits until the plan changes or a `paused` partition is needed
@@ -178,7 +178,7 @@ pub struct SourceRef {
     pub has_dead_letters: bool,
 }
 
-/// Maps the indexes by which a reply refers to the queue's partitions to the partitions themselves.
+/// A reply refers to the queue's partitions by index. This map gives the partition for each index.
 pub type SourceRefs = BTreeMap<SourceIndex, SourceRef>;
 
 /// A queue's progress in one of the partitions that it reads.

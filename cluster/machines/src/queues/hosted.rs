@@ -40,8 +40,8 @@ const DEAD_LETTERS_MAX: usize = 256;
 const KEYS_SHOWN: usize = 10;
 /// The interval between checks for expired records and timed-out members.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// A fallback timeout for a reply that is ready and only waits for the coordinator's log write. The timeout expires
-/// only if the coordinator task has stopped.
+/// A fallback timeout for a reply that is ready, and waits only for the coordinator to write to its log. The timeout
+/// expires only if the coordinator task has stopped.
 const READY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -96,7 +96,7 @@ struct PendingReply {
 
 impl HostedQueue {
     /// Starts running a queue on this coordinator. `generation` is the initial version of the plan that says which
-    /// offsets to read next. It must differ from the versions that earlier coordinators used.
+    /// offsets to read next. This version must differ from those that earlier coordinators used.
     pub(super) fn new(definition: Arc<QueueDefinition>, queue: Queue, generation: u64, now: Instant) -> Self {
         Self {
             definition,

@@ -291,7 +291,7 @@ impl QueueCoordinator {
         answer
     }
 
-    /// Locks the queue records that a transaction acknowledges, until it commits or aborts.
+    /// Locks the queue records that a transaction acknowledges, until the transaction ends.
     ///
     /// The transaction is first opened in the coordinator's log, and the locks are written afterwards. A crash
     /// therefore cannot leave a lock that no transaction marker will release.

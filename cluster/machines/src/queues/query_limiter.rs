@@ -6,8 +6,8 @@ use std::time::Duration;
 use tidegate_model::error::Error;
 use tokio::time::Instant;
 
-/// The time that the rate limiter charges for each queue entry that a query examines. The real cost is about 10 ns, so
-/// queries get a tenth of the coordinator's time.
+/// The time that the rate limiter charges for each queue entry that a query examines. The charge is ten times the real
+/// cost of about 10 ns, so queries get a tenth of the coordinator's time.
 const VISIT_COST: Duration = Duration::from_nanos(100);
 /// A query that visits at most this many entries is always admitted.
 const FREE_VISITS: usize = 50_000;
@@ -15,8 +15,8 @@ const BURST: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct QueryLimiter {
-    /// The rate limiter's state: each admitted query of a large queue moves this time forward by its estimated cost,
-    /// and further queries are rejected while it is more than 5 seconds (`BURST`) in the future.
+    /// The rate limiter's state. Each admitted query of a large queue moves this time forward by the query's estimated
+    /// cost. Further queries are rejected while this time is more than 5 seconds (`BURST`) in the future.
     paid_at: Option<Instant>,
 }
 

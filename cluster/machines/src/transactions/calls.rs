@@ -155,8 +155,8 @@ pub enum Reply {
     },
     Described(Vec<TransactionDescription>),
     Usage(Vec<OwnerUsage>),
-    /// This request had to wait for an earlier one that was still in progress. It was not carried out, and must be sent
-    /// again.
+    /// This request was not carried out, because it had to wait for an earlier one that was still in progress. The
+    /// caller must send this request again.
     Busy,
     /// The epoch of the client that currently holds the transactional id. To take over the id, the caller must retry
     /// with this value in `follows`.
@@ -180,9 +180,9 @@ pub struct Begin {
     pub key: Option<RequestKey>,
     /// The data to write, if the whole transaction consists of this one request.
     pub write: Option<Write>,
-    /// The id of this transactional id's previous transaction. A multi-request transaction starts only if this is
-    /// correct, so that a delayed duplicate request cannot abort a newer transaction. If it is wrong, the reply
-    /// contains the id to retry with.
+    /// The id of the previous transaction that ran under this transactional id. A multi-request transaction starts only
+    /// if the value is correct, so that a delayed duplicate request cannot abort a newer transaction. If the value is
+    /// wrong, the reply contains the id to retry with.
     pub follows: Option<TransactionId>,
 }
 

@@ -21,8 +21,8 @@ struct Fence {
 pub struct Fences(BTreeMap<NodeId, Fence>);
 
 impl Fences {
-    /// Updates the fenced nodes from the metadata. The time for which a fenced node may still serve clients is counted
-    /// from when this node first sees it fenced.
+    /// Updates the fenced nodes from the metadata. A fenced node may still serve clients for a while. That period is
+    /// counted from when the local node first learns of the fencing.
     pub fn note(&mut self, image: &MetadataImage, now: Instant) {
         let lease_end = now + image.controller_config.session_timeout;
         let known = std::mem::take(&mut self.0);

@@ -18,8 +18,8 @@ use crate::coordinator::StateLimit;
 pub const WINDOW: Duration = Duration::from_secs(600);
 /// How long an idempotency key is kept: the retry window, plus a margin for clock jumps in the replayed log.
 pub(super) const KEY_LIFETIME: Duration = WINDOW.saturating_add(Duration::from_secs(10));
-/// The most that one replayed log record can advance the clock by which idempotency keys expire. A longer gap between
-/// two records' timestamps may be a clock jump, which must not expire keys early.
+/// During the replay, idempotency keys age by the gap between the timestamps of two records, up to this limit. A longer
+/// gap may be a clock jump, which must not expire keys early.
 const GAP_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of idempotency keys on one coordinator. Each takes about 80 bytes.
 const KEYS_MAX: usize = 1 << 17;

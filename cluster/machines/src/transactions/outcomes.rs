@@ -11,9 +11,9 @@ use super::calls::Ended;
 use super::keys::{Keys, WINDOW};
 use super::state::age;
 
-/// The memory limit for the transaction outcomes that one coordinator remembers for retries. Above it, the user with
-/// the most outcomes loses its oldest ones. Retries still create no duplicates, because idempotency keys are stored
-/// separately.
+/// The memory limit for the transaction outcomes that one coordinator remembers for retries. Above the limit, the
+/// oldest outcomes of the user with the most outcomes are dropped. Retries still create no duplicates, because
+/// idempotency keys are stored separately.
 const BYTES_MAX: usize = 8 << 20;
 /// The estimated memory of an outcome, excluding its results.
 const OUTCOME_BYTES: usize = 320;
@@ -52,16 +52,16 @@ impl Outcomes {
         Some(self.get(brief.id).cloned().unwrap_or(brief))
     }
 
-    /// Whether this transaction's outcome would still be remembered if it had committed. If so, a missing outcome
-    /// proves that it did not commit.
+    /// Whether the coordinator would still remember this transaction if the transaction had committed. If so, a missing
+    /// outcome proves that the transaction did not commit.
     pub(super) fn would_have(&self, id: TransactionId, wall: Timestamp) -> bool {
         let is_recent = age(id.begun_at, wall).max(age(wall, id.begun_at)) < WINDOW;
         !id.is_single_request && is_recent && id.begun_at > self.forgotten_until
     }
 
     /// Advances `forgotten_until` during the log replay, to 10 minutes (`WINDOW`) before the replayed record's
-    /// timestamp. Compaction may have removed the outcomes of transactions that started earlier, so they must not be
-    /// presumed aborted.
+    /// timestamp. Compaction may have removed the outcomes of transactions that started earlier, so those transactions
+    /// must not be presumed aborted.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let window_ms = i64::try_from(WINDOW.as_millis()).unwrap_or(i64::MAX);
         self.note_forgotten(Timestamp::from_millis(written_at.millis().saturating_sub(window_ms)));

@@ -29,7 +29,8 @@ pub(super) const PARTITION_BYTES: usize = 256;
 /// Who uses a transactional id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
-    /// An internal id that the coordinator lends to transactions that have no transactional id, one at a time.
+    /// An internal id for transactions without a transactional id. The coordinator lends it to one transaction at a
+    /// time.
     Slot,
     /// An HTTP client holds the transactional id. `epoch` is the number that it received when it claimed the id.
     Http { epoch: i64 },
@@ -45,8 +46,8 @@ pub(super) struct Producer {
     pub(super) owner: Option<Principal>,
     /// The producer id and epoch of the open transaction, or of the next one.
     pub(super) current: ProducerEpoch,
-    /// Whether the next transaction needs a new producer id. Set if partitions may hold batches that have the
-    /// `current` id and epoch and are unknown to the coordinator.
+    /// Whether the next transaction needs a new producer id. Set if partitions may hold batches with the `current` id
+    /// and epoch that the coordinator does not know about.
     pub(super) is_spent: bool,
     pub(super) timeout: Duration,
     pub(super) updated_at: Timestamp,
@@ -93,8 +94,9 @@ pub(super) struct Transaction {
     /// Whether the producer's next transaction reuses this producer epoch, as Kafka clients did before KIP-890.
     pub(super) keeps_epoch: bool,
     /// Before `EndTxn` completes, the coordinator asks the transaction's partitions to block the transaction's late
-    /// writes. This field is the id of that request, and the confirmation must carry the same id. The id is cleared if
-    /// a partition verifies the transaction again (KIP-890), because that permits new writes. Not written to the log.
+    /// writes. This field is the id of the coordinator's request, and the confirmation must carry the same id. The id
+    /// is cleared if a partition verifies the transaction again (KIP-890), because that permits new writes. Not written
+    /// to the log.
     pub(super) revocation_round: Option<u64>,
     /// The partitions that the transaction writes to, including those of `__consumer_offsets`.
     pub(super) partitions: BTreeMap<PartitionRef, Participant>,

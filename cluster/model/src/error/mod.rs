@@ -94,8 +94,8 @@ pub enum Error {
         /// Whether the offset is before the start of the log or after its end.
         reason: RangeReason,
     },
-    /// The records for this partition were not written. The produce request is a retry whose first attempt reached only
-    /// other partitions, and it no longer passes the topic's validation.
+    /// The records for this partition were not written. The produce request is a retry that no longer passes the
+    /// topic's validation. The first attempt reached only other partitions.
     #[error(
         "these records were not written: the first attempt of the produce request did not write them, and the retry \
          fails the topic's validation"
@@ -127,8 +127,7 @@ pub enum Error {
         /// Where the log ends.
         end: Offset,
     },
-    /// A batch has a producer id that the cluster never assigned, or that is bound to a producer name; nothing was
-    /// written.
+    /// A batch's producer id was never assigned by the cluster, or is bound to a producer name; nothing was written.
     #[error(
         "producer id {0} cannot be used, because this cluster did not assign it or it belongs to a named producer; \
          get an id with POST /v1/producers. To copy batches from another cluster, use producers=drop"
@@ -201,7 +200,7 @@ pub enum Error {
         "the write timed out, but may still complete; a retry can create duplicates unless the write is idempotent"
     )]
     WriteTimeout,
-    /// The disk failed or the leader changed during an append or a deletion of records from the log's start. The
+    /// The disk failed or the leader changed while records were being appended, or deleted from the log's start. The
     /// operation may or may not have taken effect.
     #[error("the partition's leader changed or its disk failed during the request; the change may have been made")]
     WriteOutcomeUnknown,

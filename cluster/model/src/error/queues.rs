@@ -37,7 +37,7 @@ pub enum QueueError {
     /// The record is locked by an open transaction that acknowledges it.
     #[error("the record was acknowledged in an open transaction, and is locked until that transaction ends")]
     InTransaction,
-    /// The coordinator does not know the export or import that this part of a queue snapshot belongs to, for example
+    /// This part of a queue snapshot belongs to an export or import that the coordinator does not know, for example
     /// after a failover. The client must start over.
     #[error("the export or import of the queue's snapshot was interrupted; start again with part 0")]
     SnapshotInterrupted,

@@ -1,7 +1,7 @@
 //! Chooses a leader from the replicas' log end reports when no in-sync replica has stayed up (unclean recovery,
 //! KIP-966).
 //!
-//! A replica that has restarted may have been restored from an older copy without knowing it, so its own report is not
+//! A replica that has restarted cannot tell whether its data was restored from an older copy, so its own report is not
 //! enough. Two replicas that had all acknowledged records report their log ends, and the longer log wins
 //! (`docs/decisions/elections-and-recovery.md`).
 
@@ -75,7 +75,7 @@ impl LogEnd {
     }
 
     /// Whether this log is more up to date than `other`, comparing first the epoch and then the end offset. A log whose
-    /// records have all been deleted has no epoch, so only the end offsets are compared.
+    /// records have all been deleted has no epoch. If either log has none, only the end offsets are compared.
     fn is_ahead_of(self, other: Self) -> bool {
         if self.epoch.is_some() && other.epoch.is_some() { self > other } else { self.end > other.end }
     }

@@ -28,8 +28,8 @@ pub struct TopicHistory {
     /// Whether a restore has begun and not finished.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_restoring: bool,
-    /// The topic from whose backup this topic was restored, followed by any topics from which that one was restored in
-    /// turn.
+    /// The topics that this topic descends from. The first is the topic that was backed up. If that topic had itself
+    /// been restored from a backup, its predecessors follow.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceLog>,
     /// Each partition's leader epoch when the restore from a backup finished. A cursor from the original topic
@@ -175,7 +175,7 @@ impl TopicHistory {
         self.removed.get(&partition).map_or(Offset::ZERO, |removed| removed.tombstone_horizon)
     }
 
-    /// The offset ranges that a partition's backup lacked and that end after `from`.
+    /// The offset ranges that were missing from a partition's backup. Only ranges that end after `from` are returned.
     pub fn holes(&self, partition: PartitionIndex, from: Offset) -> &[Range<Offset>] {
         let holes = self.removed.get(&partition).map_or(&[][..], |removed| &removed.holes);
         &holes[holes.partition_point(|hole| hole.end <= from)..]
@@ -187,8 +187,8 @@ impl TopicHistory {
     }
 
     /// Records that compaction removes a partition's tombstones up to `last`. Readers detect this by a rise of
-    /// `tombstone_horizon`, which normally becomes the offset after `last`. If it is already that high, which can
-    /// happen after a log truncation, it is raised by 1 instead.
+    /// `tombstone_horizon`, which normally becomes the offset after `last`. If the horizon is already that high, which
+    /// can happen after a log truncation, it is raised by 1 instead.
     pub fn remove_tombstones(&mut self, partition: PartitionIndex, last: Tombstone) {
         if !self.covers(partition, last) {
             let horizon = last.offset.max(self.tombstone_horizon(partition)).checked_add(1).unwrap_or(Offset::MAX);

@@ -111,8 +111,8 @@ impl MetadataImage {
     /// Returns `(used, limit)` for the queues of the user `owner`. Both are weighted: each queue counts as 1, plus 1
     /// for every 256 partitions that it reads.
     ///
-    /// The limit is three quarters of what other users have left of `QUEUES_MAX`, or all that is left if `owner` is
-    /// `None`.
+    /// The limit is three quarters of the part of `QUEUES_MAX` that other users are not using. If `owner` is `None`,
+    /// the limit is all of that part.
     pub fn queue_usage(&self, owner: Option<&Principal>) -> (usize, usize) {
         let own = self.queues.values().filter(|queue| queue.owner.as_ref() == owner);
         let held = own.map(|queue| self.queue_weight(queue)).sum();
@@ -237,7 +237,7 @@ pub struct Topic {
     /// routed like its first attempt.
     pub growth: Growth,
     /// Records which tombstones compaction has removed from this topic, and from which backups the topic was restored.
-    /// A reader's cursor is checked against it, to tell the reader if it has missed deletions or records.
+    /// A reader's cursor is checked against this history, to tell the reader if it has missed deletions or records.
     pub history: Arc<TopicHistory>,
     /// The user that created the topic; `None` if the cluster has no accounts.
     pub owner: Option<Principal>,
@@ -282,8 +282,8 @@ pub struct PartitionState {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch. It rises with each change that the controller makes.
     pub partition_epoch: u32,
-    /// The eligible leader replicas (KIP-966): the high watermark has not moved since they left the in-sync replicas.
-    /// So they had all acknowledged records too.
+    /// The eligible leader replicas (KIP-966). They have left the ISR, but the high watermark has not moved since, so
+    /// they too had all acknowledged records.
     pub eligible: Vec<NodeId>,
     /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
     pub moving: Option<Box<PartitionMove>>,

@@ -47,8 +47,8 @@ pub struct QueueDefinition {
     pub earlier_dead_letter_topics: BTreeSet<TopicId>,
 }
 
-/// The identity whose permissions a queue uses to write dead letters and call its webhook. It is the caller that last
-/// changed either destination.
+/// The identity whose permissions a queue uses to write dead letters and call its webhook. This is the identity of the
+/// caller that last changed the dead-letter topic or the webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunsAs {
     /// The caller's credential. The queue's dead-letter writes and webhook requests are limited to its scope, and stop

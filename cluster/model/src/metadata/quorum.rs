@@ -17,8 +17,8 @@ use crate::error::Error;
 
 /// The cluster's metadata: replicated, and changed by commands.
 pub trait MetadataQuorum: Send + Sync + fmt::Debug {
-    /// Carries out a command, on whichever node leads the quorum. Returns its result once [`MetadataQuorum::watch`]
-    /// shows it on this node. Dropping the future does not cancel the command.
+    /// Carries out a command, on whichever node leads the quorum. Returns the result once [`MetadataQuorum::watch`]
+    /// shows the change on this node. Dropping the future does not cancel the command.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>>;
 
     /// A read barrier: waits until this node has applied every change that completed before the call, and returns the

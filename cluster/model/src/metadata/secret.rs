@@ -47,7 +47,7 @@ impl ClusterSecret {
     }
 
     /// A fake password salt for a user without a password. It looks random, so a login attempt does not reveal whether
-    /// the user has one.
+    /// the user has a password.
     pub fn salt_of(&self, user: &str) -> [u8; 16] {
         let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), user.as_bytes());
         hash.as_ref().first_chunk().copied().unwrap_or_default()

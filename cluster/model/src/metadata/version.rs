@@ -1,7 +1,7 @@
 //! Cluster versions. The version is part of the metadata, and decides which commands and formats the nodes write.
 //!
-//! A program supports a range of versions. A new program writes nothing that its predecessor cannot read until an
-//! operator raises the version, so until then the predecessor can be started again.
+//! A program supports a range of versions. Until an operator raises the version, a new program writes only what its
+//! predecessor can read. Up to that point, the predecessor can therefore be started again.
 //!
 //! So far there is only version 1, which the first release has.
 //!

@@ -12,8 +12,8 @@ const EVENT_RECORDS: usize = 16;
 const PIECE_EVENTS: usize = 2_000;
 
 impl State {
-    /// Encodes the whole state as batches of events. Replaying them into an empty state rebuilds it, although keys and
-    /// partitions may then take turns in a different order.
+    /// Encodes the whole state as batches of events. Replaying them into an empty state rebuilds this state, although
+    /// keys and partitions may then take turns in a different order.
     ///
     /// The caller must record where the checkpoint ends, because an incomplete one looks like a valid state with fewer
     /// records.

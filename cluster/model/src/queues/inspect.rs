@@ -12,8 +12,8 @@ use tidegate_types::{Offset, Timestamp};
 use super::state::State;
 use super::terms::{Address, FifoId, Mark, SourceIndex, Stage};
 
-/// The maximum number of unfinished records for which [`State::unfinished`] computes exact offset ranges. With more, it
-/// avoids the sorting, and reports one range per partition that starts at the lowest offset still needed.
+/// The maximum number of unfinished records for which [`State::unfinished`] computes exact offset ranges, which
+/// requires sorting. With more records, it reports one range per partition, starting at the lowest offset still needed.
 pub const SORTED_RECORDS_MAX: usize = 4 << 20;
 
 /// The state of an unfinished record. See [`Counts`](super::Counts) for the meaning of each state.

@@ -14,10 +14,11 @@ use crate::metadata::queue::{Order, QueueRules};
 
 /// The wall clock can jump, so a wait for a wall-clock time is split into intervals of at most this length.
 const WALL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The maximum number of delays, retry backoffs or leases that the queue ends in one pass. If more are due, the next
-/// pass is scheduled immediately.
+/// The maximum number of expired delays, retry backoffs or leases that the queue handles in one pass. If more are due,
+/// the next pass is scheduled immediately.
 pub(super) const ENDS_MAX: usize = 10_240;
-/// The number of unwritten state changes at which an operation stops early, so that they fit into one log record.
+/// The number of unwritten state changes at which an operation stops early, so that the changes fit into one log
+/// record.
 const EVENTS_MAX: usize = 100_000;
 /// The maximum length of a worker's name or error message.
 const TEXT_BYTES_MAX: usize = 128;
@@ -132,8 +133,8 @@ impl Queue {
     /// Whether a lease's records may have been sent in more than one response. This is possible if the worker retried
     /// its receive request, or if an earlier coordinator granted the lease.
     ///
-    /// Records normally return to the queue when a response cannot be sent. These must not, because the worker may have
-    /// received them in the other response.
+    /// Records normally return to the queue when a response cannot be sent. The records of such a lease must stay
+    /// leased, because the worker may have received them in the other response.
     pub(super) fn is_shared(&self, lease: u64) -> bool {
         lease < self.first_own_lease || self.repeated.contains(&lease)
     }

@@ -9,10 +9,10 @@ use super::settle::Receipt;
 use super::terms::{Address, DeadReason, End, FifoId, InFlight, Lease, SourceIndex, Stage};
 use crate::metadata::queue::OnExpiry;
 
-/// After this many expired leases, a record is delivered in a lease of its own. This keeps a poison message that
-/// crashes its workers from sending the rest of its batch to the dead-letter topic.
+/// After this many expired leases, a record is delivered in a lease of its own. Otherwise a poison message that crashes
+/// its workers would get the rest of its batch dead-lettered too.
 const TIMEOUTS_BEFORE_ISOLATION: u32 = 2;
-/// How many delayed records that have become due are queued for delivery between two checks of the memory limit.
+/// When delayed records become due, the queue checks its memory limit each time it has made this many of them ready.
 const TIMERS_AT_ONCE: usize = 256;
 
 /// A worker's request for records.
@@ -124,8 +124,8 @@ impl Queue {
     }
 
     /// How many records with the same key one request may lease. This is normally `request.per_key`. It drops to 1 once
-    /// half of the in-flight limit is used, so that records stuck behind a failing record of their key do not use up
-    /// the rest.
+    /// half of the in-flight limit is used, so that the other half is not filled by records that are stuck behind a
+    /// failing record with the same key.
     fn per_key(&self, request: Receive<'_>) -> usize {
         if self.in_flight_room() > self.limits.in_flight / 2 { request.per_key } else { 1 }
     }

@@ -22,8 +22,8 @@ use crate::metadata::queue::Order;
 /// Sets the smallest part of a queue's read-ahead limit that one partition gets: a hundredth. The limit is otherwise
 /// divided evenly, so with 10 partitions each gets a tenth.
 const READY_DIVISOR_MAX: usize = 100;
-/// The maximum number of separate offset ranges in which a queue remembers the dead letters that an operator has sent
-/// back for redelivery or discarded. A request that needs more is rejected.
+/// A queue uses offset ranges to remember which dead letters an operator has sent back for redelivery or discarded.
+/// This is the maximum number of such ranges. A request that needs more is rejected.
 const CHOSEN_RANGES_MAX: usize = 10_000;
 
 /// A committed record that matches the queue's filter.

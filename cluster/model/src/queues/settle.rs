@@ -234,11 +234,11 @@ impl Queue {
     }
 
     /// The records waiting to be copied to the dead-letter topic, within a range of the serial numbers that identify
-    /// them. Call [`Queue::finish_dead_letter`] after copying each, because it can block later records of its key until
-    /// then.
+    /// them. Call [`Queue::finish_dead_letter`] after copying each, because until that call the record can block later
+    /// records with the same key.
     ///
-    /// Store the queue's pending events before copying. If they were lost in a crash, another record could get the same
-    /// serial number.
+    /// Store the queue's pending events before copying. If the events were lost in a crash, another record could get
+    /// the same serial number.
     pub fn dead_letters(&self, serials: impl RangeBounds<u64>) -> impl Iterator<Item = DeadLetter> {
         self.state.dead_lettering.range(serials).filter_map(|(&serial, &address)| {
             let in_flight = &self.state.in_flight[&address];

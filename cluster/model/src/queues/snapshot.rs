@@ -26,7 +26,7 @@ const ENTRY_RECORDS: usize = 1_024;
 const PART_BYTES: usize = 256 << 10;
 /// The maximum length of an encoded part.
 pub const PART_LENGTH_MAX: usize = 2 * PART_BYTES;
-/// The limit, checked during an import, on the number of separate read and unread offset ranges that a queue tracks.
+/// The maximum number of read and unread offset ranges that a queue may track. The limit is checked during an import.
 const MARKS_MAX: usize = 1 << 18;
 
 /// One entry of a snapshot. Backups identify these variants and their fields by position, so do not reorder them.
@@ -38,7 +38,7 @@ enum Entry {
     Delayed(Timer),
 }
 
-/// The partition of the importing queue that receives the state of one partition in a snapshot.
+/// The partition into which a queue imports the state of one partition from a snapshot.
 #[derive(Debug, Clone)]
 pub struct ImportTarget {
     /// The source partition's index in the importing queue.

@@ -31,8 +31,8 @@ impl Source {
     }
 }
 
-/// A queue's persistent state, which lists its unfinished records. Acknowledged records take no memory: a record that
-/// the queue has read but does not list is finished.
+/// A queue's persistent state, which lists its unfinished records. Acknowledged records take no memory: if the queue
+/// has read a record and does not list it, the record is finished.
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) sources: Vec<Source>,
@@ -97,8 +97,8 @@ impl State {
         lowest_of_each(self.undelivered().chain(self.in_flight.keys().copied()))
     }
 
-    /// Returns a subset of the undelivered records that includes each partition's lowest undelivered offset, so that
-    /// the caller can find that offset without visiting every record.
+    /// Returns some of the undelivered records, always including the one with the lowest offset in each partition. The
+    /// caller can therefore find that offset without visiting every record.
     pub(super) fn undelivered(&self) -> impl Iterator<Item = Address> {
         let unread =
             self.sources().filter_map(|(source, _)| Some(Address { source, offset: self.unread(source)?.start }));

@@ -112,8 +112,8 @@ impl Timer {
 /// The delivery state of a record that is leased to a worker, awaiting a retry, or being dead-lettered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct InFlight {
-    /// A number that increases with each new in-flight record. It orders the records in a FIFO, and tells this record
-    /// apart from the same offset read again after a seek.
+    /// A number that increases with each new in-flight record. It orders the records in a FIFO, and tells two in-flight
+    /// records apart if a seek makes the queue read the same offset again.
     pub(super) serial: u64,
     pub(super) fifo: FifoId,
     pub(super) expires: Timestamp,

@@ -29,10 +29,10 @@ const ACLS_PER_NAME_MAX: usize = 1_000;
 /// to API keys, because only administrators can create those.
 const PRINCIPAL_TOKEN_BYTES_MAX: usize = 64 << 20;
 const TOKEN_BYTES_MAX: usize = 512 << 20;
-/// The maximum length of a chain in which each token has minted the next.
+/// The maximum length of a chain of tokens, in which each token was used to create the next.
 const GENERATIONS_MAX: usize = 8;
-/// The maximum number of tickets (credentials for a single URL path) that one token may have outstanding. It applies to
-/// tokens that lack the permission to create other tokens.
+/// The maximum number of tickets (credentials for a single URL path) that one token may have outstanding. The limit
+/// applies to tokens that lack the permission to create other tokens.
 const TICKETS_MAX: usize = 16;
 /// The maximum number of expired tokens that are removed when a token is created.
 const REMOVALS_MAX: usize = 100;
@@ -181,8 +181,8 @@ impl Accounts {
         &self.acls
     }
 
-    /// A copy that contains only the ACLs, shared with the original. An idle connection can hold it without keeping
-    /// removed tokens in memory.
+    /// A copy that contains only the ACLs, shared with the original. An idle connection can hold the copy without
+    /// keeping removed tokens in memory.
     pub fn only_acls(&self) -> Self {
         Self { acls: self.acls.clone(), ..Self::default() }
     }
@@ -309,8 +309,8 @@ impl Accounts {
         self.weights.iter().map(|(principal, bytes)| (principal, *bytes))
     }
 
-    /// The current limit, in bytes, on the estimated memory of a principal's tokens. At the limit, it cannot create
-    /// more tokens.
+    /// The current limit, in bytes, on the estimated memory of a principal's tokens. At the limit, the principal cannot
+    /// create more tokens.
     pub fn token_bytes_max(&self, principal: &Principal) -> usize {
         PRINCIPAL_TOKEN_BYTES_MAX.min(self.weight_of(principal) + TOKEN_BYTES_MAX.saturating_sub(self.weight))
     }

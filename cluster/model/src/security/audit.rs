@@ -166,7 +166,7 @@ struct Queued {
     bytes: usize,
 }
 
-/// Counts the denied requests recorded in the current second, to limit the rate of their audit events.
+/// Counts how many denied requests were audited in the current second, to limit the rate of these audit events.
 #[derive(Debug, Default)]
 struct Refusals {
     second: u64,
@@ -232,7 +232,7 @@ pub fn count_dropped(kind: AuditKind, events: usize) {
 mod tests {
     use super::*;
 
-    /// A flood of refusals from one source leaves room for those of the next.
+    /// A flood of denied requests from one source does not keep another source's denials from being audited.
     #[test]
     fn sources_share_the_refusals_of_a_second() {
         let queue = AuditQueue::default();

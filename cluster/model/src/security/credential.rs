@@ -17,11 +17,11 @@ pub struct Credential {
     /// The token whose revocation invalidates this credential, as in [`Identity`].
     pub token: Option<TokenId>,
     pub password: Option<Salt>,
-    /// When the user was created, if the cluster has a record of it. This distinguishes the user from a later one with
-    /// the same name.
+    /// When the user was created, if the user is stored in the metadata. The time distinguishes the user from a later
+    /// one with the same name.
     pub user_since: Option<Timestamp>,
-    /// When the expired token may be deleted from the metadata. After this time, its absence does not prove that it was
-    /// revoked.
+    /// When the expired token may be deleted from the metadata. After this time, a missing token may have expired
+    /// rather than been revoked.
     pub removed_at: Option<Timestamp>,
     /// The metadata version at which the credential was seen. A node with older metadata may not know the credential
     /// yet, and must not conclude that it was revoked.

@@ -11,8 +11,8 @@ use super::principal::Principal;
 /// seconds.
 const FAILURES_MAX: u32 = 10;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(6);
-/// The maximum number of users for which one address may have recent failures. This slows down trying one password
-/// against all users.
+/// The maximum number of users for which one address may have recent failed logins. The limit slows down trying one
+/// password against all users.
 const USERS_PER_ADDRESS: usize = 64;
 /// The prefix length of a *site*: the IPv6 network that a provider often assigns to one customer (RFC 6177).
 pub(super) const SITE_BITS: u32 = 48;
@@ -28,7 +28,7 @@ const REMEMBERED_MAX: usize = 10_000;
 /// hashing.
 type Fingerprint = [u8; 32];
 
-/// The network by which logins are counted: a whole IPv4 address, or the first `bits` of an IPv6 address.
+/// The network that a client address belongs to. IPv6 keeps a prefix of `bits` bits; IPv4 keeps the whole address.
 pub(super) fn network(address: IpAddr, bits: u32) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !(u128::MAX >> bits)).into(),
@@ -106,8 +106,8 @@ impl Logins {
     /// Decides whether a password login is accepted from the cache, must be hashed, or is throttled.
     ///
     /// The attempt counts as a failure until [`Logins::remember`] reports success, so disconnecting early does not
-    /// avoid the limit. Repeating the previous password is not counted again, because one client's connections all send
-    /// the same one.
+    /// avoid the limit. Repeating the previous password is not counted again, because all of a client's connections
+    /// send the same password.
     pub fn attempt(&mut self, login: &Login, guess: &Fingerprint, now: Duration) -> Attempt {
         if now >= self.next_sweep {
             self.counters.retain(|_, counter| counter.end > now);
@@ -138,7 +138,7 @@ impl Logins {
         Attempt::Unknown
     }
 
-    /// The number of failed-login counters in use by the network formed by the first `bits` of `address`.
+    /// Counts the failed-login counters of the network that contains `address`. `bits` is the IPv6 prefix length.
     fn counters_of(&self, address: IpAddr, bits: u32) -> usize {
         let first = network(address, bits);
         self.counters

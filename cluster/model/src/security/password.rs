@@ -12,7 +12,7 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
 /// Random bytes that differ for each password that was set.
 pub type Salt = [u8; 16];
 
-/// A password as SCRAM-SHA-256 stores it (RFC 5802, section 3), so that Kafka's protocol can use the same users.
+/// A password as SCRAM-SHA-256 stores it (RFC 5802, section 3), so that the same users can log in from Kafka clients.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
     pub(super) salt: Salt,
@@ -76,7 +76,7 @@ impl Password {
         self.iterations <= ITERATIONS
     }
 
-    /// Whether `text` is the password. This takes milliseconds. The time of the comparison depends only on a salted
+    /// Whether `text` is the password. This takes milliseconds. How long the comparison takes depends only on a salted
     /// hash.
     pub fn matches(&self, text: &str) -> bool {
         Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key

@@ -143,8 +143,8 @@ mod tests {
 
     use super::*;
 
-    /// Queues the checks of a flood, and then one of `other`. Returns how many ran before that one, and how many were
-    /// refused.
+    /// Queues a flood of password checks, and then one check for `other`. Returns how many checks ran before the one
+    /// for `other`, and how many were refused.
     async fn behind(flood: impl Fn(usize) -> Login, other: Login) -> (usize, usize) {
         let checks = PasswordChecks::default();
         let order = Arc::new(Mutex::new(Vec::new()));
@@ -170,7 +170,7 @@ mod tests {
         (order.lock().iter().position(|login| *login == other).unwrap(), refused)
     }
 
-    /// One address with many names gets a limited number of places.
+    /// One address can queue only a limited number of checks, even if it tries many user names.
     #[tokio::test]
     async fn waiting_checks_are_limited() {
         let checks = PasswordChecks::default();
@@ -184,7 +184,8 @@ mod tests {
         assert!(checks.admitted.lock().is_empty());
     }
 
-    /// A flood delays another caller by one hash, whether it has one name, many names, or many addresses of a site.
+    /// A flood delays another caller by one hash, whether the flood uses one user name, many user names, or many
+    /// addresses of one site.
     #[tokio::test]
     async fn callers_take_turns() {
         let login =

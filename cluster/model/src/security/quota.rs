@@ -18,8 +18,8 @@ type Nanos = u64;
 
 const SECOND: Nanos = 1_000_000_000;
 const BURST: Nanos = SECOND;
-/// The number of requests by which commits, aborts and similar requests may exceed a quota. Without a limit, a caller
-/// could flood the coordinators with them.
+/// Commits, aborts and similar requests may exceed a quota by this many requests. Without a limit, a caller could flood
+/// the coordinators with them.
 const OVERDRAFT: u64 = 100;
 /// The number of quota meters at which the node starts removing unused ones.
 const METERS_KEPT_MIN: usize = 1_024;
@@ -229,8 +229,8 @@ pub fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes:
 
 /// Decides when background work for a user, such as a webhook delivery, may continue under the user's quota.
 ///
-/// The work normally waits until the user is back within the quota. The user's own clients could keep that from ever
-/// happening, so the wait is capped at twice its initial estimate plus one second.
+/// The work normally waits until the user is back within the quota. The user's own clients could keep the quota
+/// exhausted forever, so the wait is capped at twice its initial estimate plus one second.
 #[derive(Debug, Default)]
 pub struct QuotaWait {
     deadline: Option<Instant>,

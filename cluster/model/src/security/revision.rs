@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 /// An in-memory marker that is replaced when the accounts change, so that callers know when to check their permissions
-/// again. Creating a token or using a ticket does not replace it, because those changes are frequent and affect no
-/// other caller.
+/// again. Creating a token or using a ticket does not replace the marker, because those changes are frequent and affect
+/// no other caller.
 ///
 /// Each call of `default()` creates a marker that differs from all others.
 #[derive(Debug, Clone, Default)]

@@ -14,7 +14,7 @@ use super::scope::{Scope, WriteRule};
 const PREFIX: &str = "tg_";
 const TIME_DIGITS: usize = 8;
 const RANDOM_BYTES: usize = 24;
-/// An expired token is kept for this long, so that its caller can be told that it has expired.
+/// An expired token is kept for this long, so that a client that presents it gets an error about the expiry.
 const KEPT_MS: i64 = 600_000;
 /// The estimated memory of a token excluding its strings, and the overhead of each string.
 const TOKEN_BYTES: usize = 800;
@@ -67,8 +67,8 @@ impl TokenSecret {
         Self(text)
     }
 
-    /// Derives from this token the secret of a reusable ticket, a credential that is valid only for `path`. Only the
-    /// token's holder can compute it, and it reveals nothing about the token.
+    /// Derives the secret of a reusable ticket from this token. The ticket is a credential that is valid only for
+    /// `path`. Only the token's holder can compute the ticket, which reveals nothing about the token.
     pub fn ticket_for(&self, path: &str, created_at: Timestamp) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
         let tag = hmac::sign(&key, format!("ticket {} {path}", created_at.millis()).as_bytes());

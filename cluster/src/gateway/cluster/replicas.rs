@@ -111,7 +111,7 @@ impl Gateway {
         Ok(results.filter(|result| named.is_some() || result.outcome != ElectionOutcome::NotNeeded).collect())
     }
 
-    /// The partitions in which a follower has acknowledged records that the leader lacks, each with its leader epoch.
+    /// The partitions in which a follower holds acknowledged records that the leader lacks, each with its leader epoch.
     fn diverged(&self, image: &MetadataImage) -> BTreeMap<PartitionId, LeaderEpoch> {
         let (faults, _) = self.broker.all_faults();
         let names = faults

@@ -131,7 +131,8 @@ impl Gateway {
     }
 
     /// Returns a group's committed offsets for export. If a log was truncated below a committed offset, the truncation
-    /// point is returned instead. This cannot be corrected later, because the export contains no leader epochs.
+    /// point is returned instead. The offset could not be corrected later, because the export contains no leader
+    /// epochs.
     ///
     /// # Errors
     /// As [`Gateway::describe_group`].
@@ -210,7 +211,7 @@ impl Gateway {
         Ok(checked)
     }
 
-    /// Deletes a group's offsets in a topic that none of its members reads.
+    /// Deletes a group's offsets in a topic. No member of the group may be reading the topic.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::Commit`], and write errors.
@@ -226,7 +227,7 @@ impl Gateway {
         self.broker.groups().call(&self.coordinator(group).await?, call).await.map(|_| ())
     }
 
-    /// Deletes a group without members, and its offsets.
+    /// Deletes a group and its offsets. The group must have no members.
     ///
     /// # Errors
     /// [`Error::Commit`], and write errors.

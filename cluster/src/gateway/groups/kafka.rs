@@ -61,9 +61,9 @@ impl Gateway {
         }
     }
 
-    /// Checks that a consumer joining with the classic protocol may describe its subscribed topics. The coordinator may
-    /// later assign these topics without checking permissions. A subscription that cannot be decoded is skipped,
-    /// because the coordinator assigns nothing for it.
+    /// When a consumer joins with the classic protocol, checks that it may describe its subscribed topics. The
+    /// coordinator may later assign these topics without checking permissions. A subscription that cannot be decoded is
+    /// skipped, because the coordinator assigns nothing for it.
     async fn authorize_subscriptions(&self, protocols: &[ClassicProtocol]) -> Result<(), Error> {
         let image = self.metadata().image;
         for protocol in protocols {

@@ -15,7 +15,7 @@ use crate::gateway::Gateway;
 /// How long one request to a group coordinator on another node waits for a change that affects the polling member.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
 /// The time allowed for a "poll has ended" message to reach the group coordinator. The message is normally sent without
-/// waiting. If its deadline is closer than this, the sender waits for the coordinator's response.
+/// waiting. If less than this time remains until the deadline, the sender waits for the coordinator's response.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
 
 /// When dropped, tells the coordinator that the client disconnected during a poll, which starts the member's session
@@ -33,9 +33,9 @@ impl DisconnectGuard<'_> {
     /// Tells the coordinator to start the member's processing timeout, the time allowed for handling the polled
     /// records.
     ///
-    /// `idle_at` is when the coordinator would store the shorter session timeout for the member instead. If that time
-    /// is at most a second away, this waits for the coordinator's response, so that a failover cannot leave the member
-    /// with the shorter timeout.
+    /// Without this message, the coordinator would store the shorter session timeout for the member at `idle_at`. If
+    /// that time is at most a second away, this function waits for the coordinator's response, so that a failover
+    /// cannot leave the member with the shorter timeout.
     ///
     /// # Errors
     /// [`Error::Member`], and write errors. The records must then not be returned to the member.

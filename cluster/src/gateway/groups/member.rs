@@ -121,8 +121,8 @@ impl MemberPosition {
         (self.topic_id, self.partition.partition)
     }
 
-    /// The member's position before this request advanced it past deleted records. Use it for a reader of `log` that
-    /// detects and reports deleted records itself.
+    /// The member's position before this request advanced it past deleted records. Use this position if the reader of
+    /// `log` detects and reports deleted records itself.
     pub fn before_gaps(&self, log: &LogHandle) -> LogPosition {
         let position = log.position(self.before.next_offset);
         // A client can commit any epoch.

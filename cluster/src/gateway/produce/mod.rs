@@ -319,7 +319,8 @@ impl<'g> Produce<'g> {
         })
     }
 
-    /// Prepares the check for a rejection by a replaced leader. `None` in a single-node cluster.
+    /// Prepares the check of whether a rejection came from a leader that has been replaced. `None` in a single-node
+    /// cluster.
     fn leader_check(&self, sequences: &[BatchSequences]) -> Option<Box<LeaderCheck>> {
         let broker = Some(&self.gateway.broker).filter(|broker| !broker.leaders().is_alone())?.clone();
         let producer = sequences.iter().flatten().next().map(|(producer, _)| *producer);
@@ -530,8 +531,8 @@ impl<'g> Produce<'g> {
     }
 }
 
-/// Rejects a request if a partition has seen its `Idempotency-Key` with different content. Checking up front keeps the
-/// request from being written to its other partitions.
+/// Rejects a request if a partition has seen its `Idempotency-Key` with different content. The check is made first, so
+/// that such a request is not written to the other partitions either.
 fn check_keys(
     partition: &Partition,
     mut sequences: impl Iterator<Item = (ProducerSequence, u32)>,

@@ -31,14 +31,15 @@ pub struct PendingProduce {
 }
 
 /// Keeps a leader that has been replaced from rejecting a valid request. Such a leader lacks its successor's records,
-/// so it can see a sequence gap or a failed `expected_offset` where there is none, and clients do not retry those.
+/// so it can see a sequence gap or a failed `expected_offset` where there is none, and clients do not retry after those
+/// errors.
 #[derive(Debug)]
 pub(super) struct LeaderCheck {
     pub(super) broker: Broker,
     /// The topic, with its leader epochs, from before the request was submitted.
     pub(super) topic: Arc<Topic>,
-    /// The producer sequences of an idempotent request with `expected_offset`. An earlier attempt that was written has
-    /// made the condition false, so that attempt is looked up at the current leader.
+    /// The producer sequences of an idempotent request with `expected_offset`. If an earlier attempt was written, the
+    /// retry no longer meets the condition. The sequences are used to look for such an attempt on the current leader.
     pub(super) sequences: Option<BatchSequences>,
     pub(super) producer: Option<ProducerSequence>,
 }

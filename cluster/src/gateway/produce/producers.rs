@@ -38,8 +38,8 @@ impl Gateway {
         Ok(ProducerIdentity { producer_id: self.broker.producer_ids().assign().await?, epoch: 0 })
     }
 
-    /// Assigns a producer id to a producer name if it has none, and bumps its epoch, which fences writes with earlier
-    /// epochs.
+    /// Assigns a producer id to a producer name, unless the name already has one. Also bumps the producer's epoch,
+    /// which fences writes with earlier epochs.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the caller has too many names; otherwise as [`Gateway::init_producer`].
@@ -94,8 +94,8 @@ impl Gateway {
         result.map(drop).map_err(|rejection| Error::ClusterChangeRefused(rejection.to_string()))
     }
 
-    /// Forbids scoped tokens to manage producer names, because registering a name fences the producers that use it in
-    /// all topics, even outside the token's scope.
+    /// Forbids scoped tokens to manage producer names, because registering a name fences the other producers with that
+    /// name. The fence applies in all topics, even those outside the token's scope.
     fn authorize_names(&self) -> Result<(), Error> {
         self.authorize_producer()?;
         match self.identity().scope {

@@ -1,7 +1,7 @@
 //! Converts a new record's delay, expiry and priority into record headers.
 //!
-//! The content hash covers the request rather than these headers. A retry with the same `Idempotency-Key` is therefore
-//! recognised even though its computed due time is later.
+//! The hash by which a retry is recognised is computed from the request, not from these headers. A retry with the same
+//! `Idempotency-Key` is therefore recognised even though its computed due time is later.
 
 use tidegate_types::Offset;
 use tidegate_types::record::Header;

@@ -122,7 +122,7 @@ impl Produce<'_> {
         }
     }
 
-    /// Adds copies of batches that another log has accepted. They are written only if the partition's log ends at
+    /// Adds copies of batches that another log has accepted. The copies are written only if the partition's log ends at
     /// `expected`, and keep their offsets, timestamps and compression, but not their producer ids. The rules of the
     /// topic do not apply to them, nor do the limits on keys and headers.
     ///

@@ -70,8 +70,8 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Replaces the credential that a queue uses for webhooks and dead letters with the caller's, if the old one is no
-    /// longer valid or has been rotated. Both credentials must belong to the same user. The request must repeat the
+    /// Switches a queue to the caller's credential for webhooks and dead letters, if the queue's current credential is
+    /// no longer valid or has been rotated. Both credentials must belong to the same user. The request must repeat the
     /// queue's push settings and dead-letter topic.
     async fn renew_credential(&self, queue: &QueueDefinition, change: &QueueChange) -> Option<ChangedQueue> {
         let settings = &queue.settings;
@@ -92,8 +92,8 @@ impl Gateway {
         self.put_queue(renewed, Some(settings), &change).await.ok().flatten()
     }
 
-    /// Whether the caller's token can replace the token that the queue runs with, as in a token rotation. It must be
-    /// newer, have the same scope and parent token, and expire no sooner.
+    /// Whether the caller's token can replace the token that the queue runs with, as in a token rotation. The caller's
+    /// token must be newer, have the same scope and parent token, and expire no sooner.
     fn has_next_token(&self, queue: &QueueDefinition) -> bool {
         let accounts = self.accounts();
         let old = queue.runs_as.as_ref().and_then(|it| accounts.token(it.credential.token?));
@@ -145,7 +145,7 @@ impl Gateway {
     }
 
     /// Changes a queue's settings. If the webhook settings (`push`) are given, they replace the old ones completely. If
-    /// a topic is removed from the queue, its unfinished records are skipped.
+    /// a topic is removed from the queue, the topic's unfinished records are skipped.
     ///
     /// # Errors
     /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order` or `filter`; otherwise as
@@ -373,8 +373,8 @@ impl Gateway {
 }
 
 /// Returns a long-lived identity with which a queue can act for the caller. A sign-in or identity provider token
-/// expires within hours, so it is replaced by the API key or password that obtained it. If there is none, the queue
-/// acts as the token's user.
+/// expires within hours, so the queue uses the API key or password with which that token was obtained. If there is
+/// none, the queue acts as the token's user.
 fn lasting(caller: &Identity, accounts: &Accounts) -> Identity {
     match caller.token.map(|id| accounts.token(id)) {
         Some(Some(token)) if token.is_sign_in() => match token.parent.and_then(|id| accounts.token(id)) {

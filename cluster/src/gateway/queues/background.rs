@@ -131,7 +131,7 @@ impl Gateway {
     }
 
     /// Returns a gateway that counts a queue's background reads against the limits and quotas of the user that the
-    /// queue runs as. It keeps working after the queue's stored credential expires.
+    /// queue runs as. The gateway keeps working after the queue's stored credential expires.
     pub(super) fn accounting_for(&self, queue: &QueueDefinition) -> Self {
         let Some(RunsAs { credential, groups, host, .. }) = queue.runs_as.clone() else { return self.clone() };
         self.on_behalf_of(Identity::new(Method::Token, credential.principal, groups, None), host)

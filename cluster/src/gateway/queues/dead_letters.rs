@@ -1,4 +1,4 @@
-//! Copies the records that a queue has given up on to its dead-letter topic.
+//! When a queue gives up on a record, this module copies the record to the queue's dead-letter topic.
 //!
 //! ```text
 //!   stored as being dead-lettered ─> the copy is acknowledged ─> stored as finished, which unblocks its key
@@ -44,7 +44,7 @@ struct Round {
 }
 
 impl Gateway {
-    /// Copies the records that a queue gives up on to its dead-letter topic, until the future is dropped.
+    /// Copies a record to the dead-letter topic whenever the queue gives up on it. Runs until the future is dropped.
     pub(super) async fn write_dead_letters(&self, queue: &QueueDefinition) {
         let mut report = StallReport::new(StallCause::DeadLetters);
         let mut round = Round::default();

@@ -24,7 +24,7 @@ use crate::gateway::topics::violation;
 use crate::limits::Permit;
 use crate::{PushStatus, ShareMember, Stall, StallCause};
 
-/// How long listing queues waits for their coordinators, and how long describing a queue waits for record reads.
+/// How long a list request waits for the queues' coordinators, and how long a describe request waits for record reads.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of records and bytes that one peek returns. The first record may exceed the byte limit.
 const PEEK_RECORDS_MAX: usize = 1_000;
@@ -93,7 +93,7 @@ pub struct PeekedDeadLetter {
 /// The records that a peek has read from a queue without leasing them.
 #[derive(Debug)]
 pub struct Peeked<R> {
-    /// The records. Those that their log no longer has are left out.
+    /// The records, except any that are no longer in their log.
     pub records: Vec<R>,
     /// Counts the records against the caller's memory limit.
     pub memory: Permit,

@@ -58,11 +58,11 @@ impl Gateway {
         Ok(found.ok_or_else(|| QueueError::NotFound(name.clone()))?)
     }
 
-    /// Finds a queue whose records the caller may get.
+    /// Finds a queue, and checks that the caller may receive its records.
     ///
     /// # Errors
-    /// [`Error::Access`] without `read` on the queue and on each of its topics, or if the caller's token has another
-    /// filter than the queue; [`QueueError::NotFound`].
+    /// [`Error::Access`] without `read` on the queue and on each of its topics, or if the caller's token has a filter
+    /// that differs from the queue's; [`QueueError::NotFound`].
     pub fn queue_to_work(&self, name: &GroupId) -> Result<Arc<QueueDefinition>, Error> {
         let queue = self.queue_for(Operation::Read, name)?;
         self.authorize_member(name, queue.settings.topics.iter().map(TopicName::as_str))?;

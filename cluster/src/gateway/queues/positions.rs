@@ -75,7 +75,8 @@ impl Gateway {
             .collect())
     }
 
-    /// Moves a queue to new offsets in some partitions. It drops its unfinished records there, including leased ones.
+    /// Moves a queue to new offsets in some partitions. The queue forgets its unfinished records in those partitions,
+    /// including leased ones.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::OffsetOutOfRange`] beyond the end of a log, [`QueueError::NotFound`], and write

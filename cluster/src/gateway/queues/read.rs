@@ -170,8 +170,8 @@ impl Gateway {
         Ok(OpenSource { topic, log, kept, chunk: None })
     }
 
-    /// Returns the topic of a partition that a queue reads. If this node's metadata lacks it, the error is retryable,
-    /// because the coordinator's metadata may be newer.
+    /// Returns the topic of a partition that a queue reads. If this node's metadata lacks the topic, the error is
+    /// retryable, because the coordinator's metadata may be newer.
     pub(super) fn topic_of(&self, of: &PartitionRef) -> Result<Arc<Topic>, Error> {
         let topic = self.broker.topic(of.topic.as_str()).ok().filter(|topic| topic.id == of.id);
         let topic = topic.filter(|topic| topic.partition(of.partition).is_some()).ok_or(Error::LeaderUnavailable)?;
@@ -218,8 +218,8 @@ impl Gateway {
     }
 }
 
-/// The readable offset range in which the log still has the records that the queue scanned. It excludes offsets that
-/// were truncated after a leader change.
+/// The range of readable offsets at which the log still has the same records that the queue scanned. It excludes
+/// offsets that were truncated after a leader change.
 fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<std::ops::Range<Offset>, Error> {
     let readable = log.readable()?;
     Ok(readable.start..end_since(log, source, readable.end)?.unwrap_or(readable.end))

@@ -65,8 +65,8 @@ struct Scanner<'s> {
     next_full_check: Instant,
     /// The partition that the scanner's next pass starts with, so that partitions take turns.
     turn: SourceIndex,
-    /// The version of the coordinator's last list of offsets to read. If it changes, the coordinator has ignored or
-    /// lost the scanner's last results, and they must be sent again.
+    /// The version of the coordinator's last list of offsets to read. If the version changes, the coordinator has
+    /// ignored or lost the scanner's last results, which must be sent again.
     generation: Option<u64>,
     /// Counts the queue's state against the memory limit.
     held: Option<Permit>,

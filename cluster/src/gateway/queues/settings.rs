@@ -102,8 +102,8 @@ impl QueueChange {
     }
 }
 
-/// The default dead-letter topic, `<name>.dlq`. If that is not a valid topic name, it is sanitised, shortened and given
-/// a hash suffix.
+/// The default dead-letter topic, `<name>.dlq`. If that is not a valid topic name, the name is sanitised, shortened and
+/// given a hash suffix.
 fn dead_letter_topic_of(name: &GroupId) -> Option<TopicName> {
     let plain = TopicName::new(&format!("{name}.dlq")).ok().filter(|topic| !topic.is_internal());
     plain.or_else(|| {

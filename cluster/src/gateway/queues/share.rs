@@ -32,9 +32,9 @@ impl Gateway {
     /// Handles a Kafka share consumer's heartbeat. Returns the member, and whether its assignment must be sent to the
     /// client.
     ///
-    /// Each share group is backed by a queue, to which the member's subscribed topics are added if they exist. A
-    /// missing queue is created from the group's configs, without backoff or a dead-letter topic. Returns `None` if the
-    /// queue cannot be created yet because none of the topics exists.
+    /// Each share group is backed by a queue, and those of the member's subscribed topics that exist are added to that
+    /// queue. A missing queue is created from the group's configs, without backoff or a dead-letter topic. Returns
+    /// `None` if the queue cannot be created yet because none of the topics exists.
     ///
     /// # Errors
     /// [`MemberError::Unknown`](crate::MemberError::Unknown); otherwise as [`Gateway::ensure_queue`].

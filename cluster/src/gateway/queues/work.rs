@@ -109,7 +109,7 @@ pub struct RecordAck<R = String> {
     pub error: Option<String>,
 }
 
-/// A record delivered to a worker, which holds it exclusively until it acknowledges it or the lease expires.
+/// A record delivered to a worker, which holds it exclusively until the worker acknowledges it or the lease expires.
 #[derive(Debug, Clone)]
 pub struct Job {
     pub record: QueueRecord,
@@ -269,7 +269,8 @@ impl Gateway {
         }
     }
 
-    /// Builds the request to the coordinator. It always has an id, so that this node can retry it after a failover.
+    /// Builds the request to the coordinator. The request always has an id, so that this node can retry it after a
+    /// failover.
     fn acquire_request(&self, queue: &QueueDefinition, request: &ReceiveRequest) -> Result<AcquireRequest, Error> {
         let secret = self.secret()?;
         let caller = self.caller().to_string();
@@ -313,7 +314,7 @@ impl Gateway {
     /// deleted from the log are marked as finished.
     ///
     /// Stops at the first record that cannot be read or does not fit. That record and all later ones go back to the
-    /// queue, which keeps records with the same key in order.
+    /// queue, so that records with the same key stay in order.
     ///
     /// # Errors
     /// Fails only if no record can be delivered.
@@ -383,7 +384,7 @@ impl Gateway {
     }
 
     /// Checks a record against the read filter in the caller's token, and returns the reason if the caller may not read
-    /// it. The check is needed for redelivered dead letters, which bypass the queue's own filter.
+    /// the record. The check is needed for redelivered dead letters, which bypass the queue's own filter.
     async fn why_foreign(
         &self,
         record: &QueueRecord,

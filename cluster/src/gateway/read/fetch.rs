@@ -32,7 +32,7 @@ pub struct FetchRequest {
 
 impl FetchRequest {
     /// Rejects a fetch while the topic is being restored from a backup. A fetch of one batch at an explicit offset is
-    /// allowed, because the restore uses it to compare the log with the backup.
+    /// allowed, because the restore uses such fetches to compare the log with the backup.
     fn check_restored(self, topic: &Topic) -> Result<(), Error> {
         let is_single = matches!(self.position, StartPosition::Offset(_))
             && self.limits.max_bytes == 1

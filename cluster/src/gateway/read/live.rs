@@ -21,7 +21,7 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::Cursor`]; [`Error::TopicRestoring`], because the cursor may be valid after the restore;
-    /// [`Error::LeaderUnavailable`] if the cursor may have a partition that was added after `topic` was looked up.
+    /// [`Error::LeaderUnavailable`] if the cursor may refer to a partition that was added after `topic` was looked up.
     pub async fn read_cursor(&self, bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, Error> {
         check_restored(topic)?;
         let resumed = TopicCursor::resume(bytes, topic)?;
@@ -83,7 +83,7 @@ impl Gateway {
         }
     }
 
-    /// Waits until a topic has more partitions, and returns it.
+    /// Waits until a topic has more partitions, and returns the updated topic.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`] when it is deleted.

@@ -233,8 +233,8 @@ impl ReadSet {
     }
 
     /// Waits for a total of `min_bytes`. Returns results, grouped by topic, for the partitions that have batches, an
-    /// error or new offsets. Only the first batch may exceed `max_bytes`. The set cannot be used after a cancelled
-    /// call.
+    /// error or new offsets. Only the first batch may exceed `max_bytes`. If this call is cancelled, the set cannot be
+    /// used again.
     pub async fn read(&mut self, gateway: &Gateway, limits: FetchLimits, isolation: Isolation) -> Vec<ReadResponse> {
         let node_limits = &gateway.broker.config().limits;
         let max_wait = limits.max_wait.min(Duration::from_millis(node_limits.max_wait_ms));

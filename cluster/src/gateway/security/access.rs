@@ -23,8 +23,8 @@ use crate::gateway::Gateway;
 use crate::gateway::cpu::Work;
 use crate::gateway::topics::violation;
 
-/// If a client presents an unknown token that is at most this many seconds old, the node waits before rejecting it,
-/// because the token may not have reached this node's metadata yet. The value includes a margin for clock skew.
+/// If an unknown token is at most this many seconds old, the node waits before rejecting the token, because it may not
+/// have reached this node's metadata yet. The value includes a margin for clock skew.
 const NEW_TOKEN_SECONDS: u64 = 10;
 /// How long a request waits for a newly created token to reach this node's metadata.
 const NEW_TOKEN_WAIT: Duration = Duration::from_secs(1);
@@ -135,7 +135,8 @@ impl Gateway {
         password.parameters()
     }
 
-    /// Checks a proof of SCRAM-SHA-256 for the messages `signed`. Returns the identity, and the node's signature.
+    /// Checks a client's SCRAM-SHA-256 proof over the messages in `signed`. Returns the identity, and the node's
+    /// signature.
     ///
     /// # Errors
     /// As [`Gateway::verify_password`].
@@ -286,8 +287,8 @@ impl Gateway {
         self.caller.refusal.lock().insert(refusal).clone().into()
     }
 
-    /// Returns and clears the latest permission denial. Protocols that report errors per item use it for the audit
-    /// event.
+    /// Returns and clears the latest permission denial. Protocols that report errors per item use the denial for the
+    /// audit event.
     pub fn take_refusal(&self) -> Option<Error> {
         if self.is_trusted() { None } else { self.caller.refusal.lock().take().map(Error::from) }
     }
@@ -318,8 +319,8 @@ impl Gateway {
         Err(self.lacks(Operation::Read, ResourceType::Topic, "a topic of the member", None))
     }
 
-    /// Validates a pattern, and checks the permission to read every topic that it could ever match. The coordinator
-    /// matches patterns later, without checking permissions.
+    /// Validates a pattern, and checks the permission to read every topic that the pattern could ever match. This is
+    /// needed because the coordinator matches patterns later, without checking permissions.
     pub(crate) async fn authorize_pattern(&self, pattern: String) -> Result<(), Error> {
         // Compiling a pattern can take long.
         let read = move || {

@@ -1,7 +1,8 @@
 //! Reads and changes users, tokens, ACLs and quotas.
 //!
-//! When a change returns, it is synced to the Raft log on a majority of the voters. After a quorum error it may still
-//! be applied; a token whose secret nobody received then remains until it expires or is revoked.
+//! When a change returns, it is synced to the Raft log on a majority of the voters. After a quorum error, the change
+//! may still be applied. A token can then exist although nobody received its secret, and it remains until it expires or
+//! is revoked.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -159,7 +160,7 @@ impl Gateway {
         })
     }
 
-    /// Creates or changes a user; `None` keeps a field. Returns the user, and whether it is new.
+    /// Creates or changes a user; `None` leaves a field unchanged. Returns the user, and whether it is new.
     ///
     /// # Errors
     /// [`AccessError`], [`Error::Invalid`] for too many users, [`Error::Overloaded`], or a quorum error.
@@ -289,7 +290,7 @@ impl Gateway {
     /// no later than the caller's credential.
     ///
     /// `presented` is the secret of the caller's token. If that token lacks `can_mint`, its existing ticket for `path`
-    /// is reused. Such a token may have only a few tickets, which page reloads would otherwise use up.
+    /// is reused. Such a token is allowed only a few tickets, and without reuse, page reloads would use them up.
     ///
     /// # Errors
     /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential that never expires.
@@ -417,8 +418,8 @@ impl Gateway {
         Ok((add, remove))
     }
 
-    /// Says whether the ACLs allow an identity an operation, and why. Without a `host`, ACLs for one address do not
-    /// apply.
+    /// Reports whether the ACLs allow an identity to perform an operation, and why. Without a `host`, ACLs that are
+    /// restricted to one address do not apply.
     ///
     /// # Errors
     /// [`AccessError`] without `describe` on the cluster.
@@ -434,7 +435,7 @@ impl Gateway {
             .explain(&accounts, operation, resource))
     }
 
-    /// Sets the quota of a user, or the default with [`Principal::ANY_USER`]. An empty rate removes it.
+    /// Sets the quota of a user, or the default with [`Principal::ANY_USER`]. An empty rate removes the quota.
     ///
     /// # Errors
     /// [`AccessError`], [`Error::Invalid`] for too many quotas, or a quorum error.

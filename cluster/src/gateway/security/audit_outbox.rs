@@ -5,8 +5,8 @@
 //!   AuditedAccounts ─ response ─ the leader of the event's partition appends it ─ acknowledged ─ AuditWritten
 //! ```
 //!
-//! After a crash before the last step, the next leader appends the event again. The partition recognises it by its
-//! idempotency key.
+//! After a crash before the last step, the next leader appends the event again. The partition recognises the duplicate
+//! by its idempotency key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +39,8 @@ impl Gateway {
     /// Proposes a change of users, tokens, ACLs or quotas together with its audit event. The event waits in the cluster
     /// metadata until it is written to the audit topic.
     ///
-    /// If too many events are waiting, the change is made without one, because it may be needed to repair the audit
-    /// topic.
+    /// If too many events are waiting, the change is made without an event, because the change may be needed to repair
+    /// the audit topic.
     pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
         let change = Box::new(change);
         if let Some(request) = &self.request {

@@ -5,7 +5,8 @@
 //! | `writes` | each produce of records | stored batches, records with sequence numbers |
 //! | `filter` | each reader that decodes records; a queue with the same filter | stored batches, other queues |
 //!
-//! A token with either rule may not set up a queue, because the node writes dead letters and pushes records without it.
+//! A token with either rule may not set up a queue, because the node writes dead letters and pushes records without
+//! applying the token's rules.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ impl Gateway {
     }
 
     /// The token's `scope.filter`: a CEL expression that every record sent to the caller must satisfy. The protocol
-    /// layer must apply it, because the gateway returns batches undecoded.
+    /// layer must apply the filter, because the gateway returns batches undecoded.
     pub fn read_filter(&self) -> Option<String> {
         self.bound_identity()?.scope.as_ref()?.filter.clone()
     }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::gateway::Gateway;
 
 /// How long a revocation waits for the list of affected transactions, so that an unresponsive coordinator cannot block
-/// it.
+/// the revocation.
 const LIST_WAIT: Duration = Duration::from_millis(500);
 
 /// The queues and transactions that a revocation has stopped.

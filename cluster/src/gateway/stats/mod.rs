@@ -1,5 +1,5 @@
-//! Per-topic statistics for the metrics. They are read when `/metrics` is requested, so that a deleted topic disappears
-//! immediately.
+//! Per-topic statistics for the metrics. The statistics are read when `/metrics` is requested, so that a deleted topic
+//! disappears from the metrics immediately.
 
 pub(super) mod overview;
 mod sampling;

@@ -163,8 +163,8 @@ impl Gateway {
         Ok(summaries.into_iter().map(overview).collect())
     }
 
-    /// For each group, the age of the oldest record that it has not read, by its timestamp. `None` if that cannot be
-    /// read within a second.
+    /// For each group, the age of its oldest unread record, according to the record's timestamp. `None` if the record
+    /// cannot be read within a second.
     pub async fn lag_ages(&self, groups: &[GroupOverview]) -> Vec<Option<Duration>> {
         let deadline = Instant::now() + STATS_TIMEOUT;
         let age = async |group: &GroupOverview| {

@@ -19,7 +19,7 @@ use crate::gateway::groups::lag::STATS_TIMEOUT;
 use crate::node::rates::{Counters, GroupReading, NodeTraffic, Readers, Reading, SAMPLE_INTERVAL};
 
 /// How long to wait before collecting the other nodes' traffic counters, so that nodes with slower clocks have sampled
-/// them too.
+/// their counters too.
 const READING_TIME: Duration = Duration::from_secs(1);
 const COMPARISON_PAUSE: Duration = Duration::from_millis(50);
 

@@ -266,8 +266,8 @@ impl Gateway {
         reported.chain([(config.node_id, config.limits.partitions)]).collect()
     }
 
-    /// Checks that the nodes have capacity for new replicas of a topic of `owner`, and reserves it. Keep the result
-    /// until the metadata lists the replicas.
+    /// Checks and reserves the nodes' capacity for the new replicas of a topic that `owner` owns. Keep the result until
+    /// the metadata lists the replicas.
     pub(super) fn plan_replicas(
         &self,
         assignments: &[Vec<NodeId>],

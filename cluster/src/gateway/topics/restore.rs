@@ -1,8 +1,8 @@
 //! Server-side support for backups: exporting a topic's history, starting and finishing a restore, and exporting and
 //! importing accounts.
 //!
-//! During a restore, the topic accepts only copied batches and cannot be read. After a crash it stays in that state
-//! with all acknowledged copies, and the restore resumes at the ends of its logs.
+//! During a restore, the topic accepts only copied batches and cannot be read. After a crash, the topic stays in that
+//! state and keeps all acknowledged batches. The restore resumes at the end of each log.
 
 use std::sync::Arc;
 
@@ -97,8 +97,8 @@ impl Gateway {
     /// Finishes a restore and opens the topic to clients. Does nothing if no restore is in progress. Requires `delete`
     /// if another user owns the topic.
     ///
-    /// `saved` is the topic's history from the backup. It keeps readers' old positions valid, up to the restored end
-    /// offsets.
+    /// `saved` is the topic's history from the backup. That history keeps readers' old positions valid, up to the
+    /// restored end offsets.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or a quorum error.
@@ -137,8 +137,8 @@ impl Gateway {
     /// Imports account entries from a backup. Safe to retry.
     ///
     /// # Errors
-    /// [`Error::Access`], [`Error::Invalid`], [`Error::ClusterChangeRefused`] if another user has the name of one in
-    /// the backup, or a quorum error.
+    /// [`Error::Access`], [`Error::Invalid`], [`Error::ClusterChangeRefused`] if a user in the backup has the same name
+    /// as a different, existing user, or a quorum error.
     pub async fn import_accounts(&self, part: ImportPart) -> Result<(), Error> {
         self.authorize_administrator()?;
         if let Some(index) = part.entries.iter().position(|entry| !entry.is_valid()) {

@@ -25,8 +25,8 @@ impl Gateway {
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that
     /// is only compacted; [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], [`Error::Draining`];
-    /// [`Error::Overloaded`] if other trims take too long. Nothing was deleted then. After [`Error::WriteTimeout`], or
-    /// an error of the disk, the records may have been deleted.
+    /// [`Error::Overloaded`] if other trims take too long. After these errors, nothing was deleted. After
+    /// [`Error::WriteTimeout`], or an error of the disk, the records may have been deleted.
     pub async fn trim(&self, topic: &Topic, partition: PartitionIndex, before: u64) -> Result<Offset, Error> {
         if self.is_draining() {
             return Err(Error::Draining);

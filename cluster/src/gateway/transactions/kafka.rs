@@ -106,7 +106,7 @@ impl Gateway {
     }
 
     /// Returns a verification guard (KIP-890) for each of these partitions, which this node must lead. Partitions that
-    /// have none yet are verified with the coordinator.
+    /// have no guard yet are verified with the coordinator.
     ///
     /// # Errors
     /// A missing permission on the transactional id, or the coordinator's error.
@@ -133,7 +133,7 @@ impl Gateway {
         Ok(guards)
     }
 
-    /// Asks the coordinator to ensure that the open transaction includes the given partitions. They are added
+    /// Asks the coordinator to ensure that the open transaction includes the given partitions. The partitions are added
     /// automatically for a client that bumps its producer epoch with each transaction (KIP-890). Other clients must
     /// have added them explicitly, because a delayed batch could otherwise start a new transaction.
     pub(in crate::gateway) async fn verify_with_coordinator(
@@ -155,7 +155,7 @@ impl Gateway {
 
     /// Sends a request to the transaction coordinator on this node, and retries for up to 15 s while the coordinator is
     /// busy. Before it ends a transaction, the coordinator may ask for the verification guards (KIP-890) to be revoked,
-    /// which stops late writes. This function then revokes them and retries.
+    /// which stops late writes. This function then revokes the guards and retries.
     async fn ask_here(
         &self,
         name: &TransactionalId,

@@ -63,8 +63,8 @@ pub struct CommittedTransaction {
     pub is_visible: bool,
     /// The weakest durability guarantee among the topics that the transaction wrote to.
     pub durability: Durability,
-    /// The result of each produce entry in a single-request transaction. In the response to a retry, it is empty if the
-    /// coordinator lacked the memory to keep the original results.
+    /// The result of each produce entry in a single-request transaction. In the response to a retry, the list is empty
+    /// if the coordinator lacked the memory to keep the original results.
     pub produced: Vec<ProduceResponse>,
     /// Whether an earlier request with the same idempotency key committed the transaction.
     pub is_replay: bool,
@@ -110,7 +110,8 @@ impl Gateway {
     }
 
     /// Returns the result of an earlier transaction with this idempotency key and the same content as `step`. Call this
-    /// before rejecting a request as invalid, because it may be a retry that was valid before a topic changed.
+    /// before rejecting a request as invalid, because the request may be a retry of one that was valid before a topic
+    /// changed.
     ///
     /// # Errors
     /// [`Error::IdempotencyKeyReused`], or why the coordinator does not respond.
@@ -395,8 +396,8 @@ impl Gateway {
         self.internal_topic(TransactionCoordinator::TOPIC).await
     }
 
-    /// Chooses the partition of the transaction state topic that coordinates a new transaction. The transactional id
-    /// determines it or, if there is none, the idempotency key.
+    /// Chooses the partition of the transaction state topic that coordinates a new transaction. The choice depends on
+    /// the transactional id or, if there is none, on the idempotency key.
     ///
     /// With neither, the search begins at partition `start`. It prefers a partition that this node leads, and then any
     /// that has a leader.
@@ -439,8 +440,8 @@ impl Gateway {
     }
 }
 
-/// Runs `work` in its own task, so that it finishes even if the client disconnects. If it were cancelled, its
-/// transaction would stay open and block readers until it timed out.
+/// Runs `work` in its own task, so that it finishes even if the client disconnects. If `work` were cancelled, its
+/// transaction would stay open and block readers until the transaction timeout.
 async fn to_its_end<T: Send + 'static>(
     work: impl Future<Output = Result<T, StepError>> + Send + 'static,
 ) -> Result<T, StepError> {

@@ -114,13 +114,13 @@ impl WriteFailure {
 }
 
 impl TransactionStep {
-    /// Adds a field to the hash of the request's content, which must match when the request is retried.
+    /// Adds a field to the hash of the request's content. A retry of the request must have the same hash.
     pub fn add_content(&mut self, field: &[u8]) {
         self.content.field(field);
     }
 
-    /// Adds the records of a produce. Of its options, only `partition`, `expected_offset` and `request_bytes` may be
-    /// set.
+    /// Adds the records of a produce request. Of its options, only `partition`, `expected_offset` and `request_bytes`
+    /// may be set.
     ///
     /// # Errors
     /// Validation errors, as [`Produce::submit`] returns them. The limit on records applies to all parts together.

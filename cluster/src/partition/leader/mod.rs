@@ -54,9 +54,9 @@ struct LostRecords {
 }
 
 impl LostRecords {
-    /// Whether the controller no longer relies on these records. This is so in any of three cases: the controller would
-    /// not elect the replica without comparing logs; a later leader has confirmed that the replica has all of that
-    /// leader's records; or an unclean election has accepted a loss.
+    /// Whether the controller no longer relies on the removed records. That is true in any of three cases: the
+    /// controller would not elect the replica without comparing logs; a later leader has confirmed that the replica has
+    /// all of that leader's records; or an unclean election has accepted a loss.
     ///
     /// The role must have changed since the repair. Until then, the leader or the controller may still act on a log end
     /// offset that the replica reported before the repair.
@@ -76,8 +76,8 @@ pub(super) struct Leader {
     pending: PendingAcks,
     high_watermark: HighWatermark,
     /// While this is set, the replica resigns if it is elected. The value need not survive a restart, because the
-    /// controller compares a restarted replica's log with the other eligible replicas' logs before it elects that
-    /// replica.
+    /// controller compares a restarted replica's log with the other eligible replicas' logs before electing the
+    /// restarted replica.
     lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
 }

@@ -38,9 +38,9 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Rejects an append whose sequence numbers match records, at `offset`, from an earlier transaction. This happens when
-/// a client reuses sequences after a lost response. Acknowledging the append as a duplicate would let the client commit
-/// without its new records.
+/// Rejects an append if an earlier transaction wrote records with the same sequence numbers, at `offset`. This happens
+/// when a client reuses sequences after a lost response. Acknowledging the append as a duplicate would let the client
+/// commit without its new records.
 pub(super) fn check_duplicate(append: &Append, offset: Offset, state: &PlannedState<'_>) -> Result<(), Error> {
     let Some((guard, &(producer, _))) = append.guard.as_ref().zip(append.sequences.first()) else { return Ok(()) };
     if state.open(producer.id).is_some_and(|open| open.first_offset <= offset) {

@@ -2,8 +2,9 @@
 //! I/O.
 //!
 //! The leader removes a tombstone after `delete.retention.ms`. A follower that was offline for longer may hold the
-//! deleted value and never receive its tombstone. It cannot tell which records it missed, so it re-replicates the whole
-//! log. No replica removes tombstones while another replica is online and out of sync, so a slow follower misses none.
+//! deleted value and never receive its tombstone. The follower cannot tell which records it missed, so it re-replicates
+//! the whole log. No replica removes tombstones while another replica is online and out of sync, so a slow follower
+//! misses none.
 
 use std::time::Duration;
 
@@ -19,11 +20,11 @@ pub(crate) struct Continuity {
     /// The period in which this replica cannot miss a tombstone, because other replicas keep tombstones for it while
     /// its node stays online. The value is the index of the metadata entry that put the node online.
     sure_while: Option<u64>,
-    /// The leader epoch in which this replica started copying the log from scratch, if it has not caught up yet. It
-    /// must catch up in that epoch, because another leader may have compacted further.
+    /// The leader epoch in which this replica started copying the log from scratch, if it has not caught up yet. The
+    /// replica must catch up in that epoch, because another leader may have compacted further.
     copying_in: Option<LeaderEpoch>,
-    /// The last tombstone that had been removed while this replica was still empty. The replica does not need it,
-    /// because it never received the deleted value.
+    /// The last tombstone that had been removed while this replica was still empty. The replica does not need that
+    /// tombstone, having never received the deleted value.
     pub(super) copied_after: Option<Tombstone>,
 }
 

@@ -44,11 +44,11 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The maximum backoff after a failed request to the leader, and the backoff after an error in the local log.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// How long a replica that a reassignment has removed may take to transfer its leadership. The time is short, because
-/// the node opens no logs meanwhile.
+/// How long a replica may take to transfer its leadership after a reassignment has removed it. The time is short,
+/// because the node opens no logs meanwhile.
 const RETIREMENT_MAX: Duration = Duration::from_secs(1);
 
-/// How long a follower waits for its turn to delete old records, which partitions do one at a time, before it retries.
+/// Partitions delete old records one at a time. A follower waits this long for its turn, and then retries.
 const TRIM_WAIT: Duration = Duration::from_secs(60);
 
 /// Why replication was interrupted. The follower retries after a pause.
@@ -84,15 +84,15 @@ impl Partition {
         self.follow(&assignment);
     }
 
-    /// Tells a replica that was reassigned away from this node who the new leader is, so that it can hand over its
-    /// leadership. The replica does not start following that leader.
+    /// Announces the new leader to a replica that was reassigned away from this node, so that the replica can hand over
+    /// its leadership. The replica does not start following that leader.
     pub(crate) async fn retire(&self, last: Assignment) {
         // A partition that was closed needs no role.
         let _ = self.mailbox.send(Message::Assign(last)).await;
     }
 
-    /// Waits until a replica that a reassignment has removed has [handed over](super::hand_over) its leadership, so
-    /// that it can be closed.
+    /// After a reassignment removes this replica, waits until the replica has [handed over](super::hand_over) its
+    /// leadership and can be closed.
     pub(crate) async fn until_retired(&self, last: RoleChange) {
         let mut offsets = self.watch();
         // An error means that the partition is closed.
@@ -148,8 +148,8 @@ struct Follower {
     epoch: LeaderEpoch,
     added_by: Option<u64>,
     link: Link,
-    /// Whether the log may have skipped batches since the leader's producer state was last copied. It is set before the
-    /// log changes, so that it also survives an error.
+    /// Whether the log may have skipped batches since the leader's producer state was last copied. The flag is set
+    /// before the log changes, so that it is still set if an error follows.
     lacks_producers: AtomicBool,
 }
 
@@ -372,7 +372,7 @@ impl Follower {
 
     /// Guards against missing a transaction marker that the leader has compacted away. If the fetched `batches` skip
     /// offsets while this replica has open transactions, the marker may have been in the gap. The log is then truncated
-    /// to before those transactions, so that they are fetched again. Returns whether it was truncated.
+    /// to before those transactions, so that they are fetched again. Returns whether the log was truncated.
     async fn go_back_for_gap(&self, batches: Vec<SequencedBatch>) -> Result<bool, FollowError> {
         self.with_log(None, move |log| log.go_back_for_gap(&batches)).await
     }
@@ -457,8 +457,8 @@ impl Follower {
         }
     }
 
-    /// Appends the batches that were fetched at offset `from`. If the log no longer ends there, the offsets in between
-    /// would pass for a gap from compaction, so the batches are dropped.
+    /// Appends the batches that were fetched at offset `from`. If the log no longer ends there, the batches are
+    /// dropped, because the missing offsets would be mistaken for a gap left by compaction.
     async fn append(&self, from: Offset, batches: Vec<SequencedBatch>, age_ms: u64) -> Result<(), FollowError> {
         let syncs = self.partition()?.config.borrow().durability == Durability::Fsync;
         let synced = batches.first().zip(batches.last()).filter(|_| syncs).map(|(first, last)| SyncedAppend {

@@ -2,8 +2,8 @@
 //! no I/O.
 //!
 //! When leadership moves away from an online node, that node stops accepting appends but keeps leading until its
-//! followers have its whole log. The followers keep fetching from it until then. As a result, the appends that it has
-//! written are acknowledged, and the next leader has them.
+//! followers have its whole log. The followers keep fetching from it until then. As a result, the appends that the old
+//! leader has written are acknowledged, and the next leader has them.
 //!
 //! The delay is safe, because the protocol already allows any node to learn of a new leader late.
 
@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::high_watermark::PartitionOffsets;
 use crate::partition::role::{Assignment, RoleChange};
 
-/// How long a leader change may be delayed so that the followers can catch up with the old leader. They may have to
-/// copy a 32 MiB append, which takes 2.7 s at 100 Mbit/s.
+/// How long a leader change may be delayed so that the followers can catch up with the old leader. The followers may
+/// have to copy a 32 MiB append, which takes 2.7 s at 100 Mbit/s.
 pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
 /// A leader change that this replica delays until the followers have copied the old leader's whole log.

@@ -80,8 +80,8 @@ impl PartitionOffsets {
     }
 
     /// Whether the replica is ready to act as leader or follower. A new leader is ready once its high watermark covers
-    /// all records that earlier leaders acknowledged. A leader with too few in-sync replicas to get there also counts
-    /// as ready, and serves the records below its current high watermark.
+    /// all records that earlier leaders acknowledged. A leader with too few in-sync replicas to reach that point also
+    /// counts as ready, and serves the records below its current high watermark.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_complete() || self.is_under_min_isr
     }
@@ -130,8 +130,8 @@ pub(crate) struct HighWatermark {
 }
 
 impl HighWatermark {
-    /// Creates the high watermark for a log that is fully synced to disk. If there are other replicas, it advances once
-    /// they have reported their log end offsets.
+    /// Creates the high watermark for a log that is fully synced to disk. If there are other replicas, the high
+    /// watermark advances once they have reported their log end offsets.
     pub(crate) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
         let role = assignment.role;
         let role_start = log_end;

@@ -1,5 +1,6 @@
 //! Decides which records a follower must keep. A follower normally keeps all acknowledged records. If it may have
-//! missed tombstones that compaction has since removed, it discards its log and re-replicates it.
+//! missed tombstones that compaction has since removed, the follower discards its log and copies the leader's log
+//! again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::continuity::Fetch;
 use crate::partition::Partition;
 
 /// A follower's latest leader epoch, both according to its records and according to its list of leader epochs. The list
-/// may be wrong about an epoch without records, because there is no batch to check it against.
+/// may be wrong about an epoch without records, because there is no batch to check that entry against.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LastEpochs {
     /// The leader epoch of the last record.
@@ -31,8 +32,8 @@ impl LastEpochs {
 
 impl Partition {
     /// The offset below which this follower refuses to truncate its log. Normally this is the high watermark, which
-    /// protects acknowledged records. It is 0 if an unclean election happened after the replica's `last_epoch`, because
-    /// that election may have discarded acknowledged records.
+    /// protects acknowledged records. The offset is 0 if an unclean election happened after the replica's `last_epoch`,
+    /// because that election may have discarded acknowledged records.
     pub(super) fn kept_below(&self, last_epoch: Option<LeaderEpoch>) -> Offset {
         if self.unclean_epoch() > last_epoch { Offset::ZERO } else { self.offsets().high_watermark }
     }
@@ -44,8 +45,8 @@ impl Partition {
     }
 
     /// Whether this follower may have unacknowledged records that it cannot compare with the leader's, because the
-    /// leader has deleted those offsets. It must then forget their idempotency keys and sequences too, or it would
-    /// later acknowledge a retry of those records without writing them.
+    /// leader has deleted those offsets. The follower must then also forget those records' idempotency keys and
+    /// sequences, or it would later acknowledge a retry of those records without writing them.
     pub(super) fn has_unverifiable_records(&self, leaders_log_start: Offset) -> bool {
         let own = self.offsets();
         let verified_end = own.high_watermark.max(self.reader.log_start());

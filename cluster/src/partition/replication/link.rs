@@ -49,7 +49,8 @@ pub(super) struct Received {
     pub(super) response: ReplicaResponse,
     /// The fetched record batches, as stored in the leader's log.
     pub(super) batches: Bytes,
-    /// Counts the batches against the flow-control window for their leader. Drop it once they are written.
+    /// Counts the batches against the flow-control window for their leader. Drop the permit once the batches are
+    /// written.
     pub(super) memory: Permit,
 }
 
@@ -81,8 +82,8 @@ struct Shared {
     node: NodeIdentity,
     metadata: watch::Receiver<VersionedImage>,
     /// The node's limits on bytes that are received but not yet written, for in-sync replicas and for replicas that are
-    /// catching up. Each is divided equally into one flow-control window per leader, which the last batches received
-    /// may exceed.
+    /// catching up. Each limit is divided equally into one flow-control window per leader. The last batches received
+    /// may exceed a window.
     unwritten_bytes_max: ByTraffic<usize>,
 }
 

@@ -83,7 +83,8 @@ impl Partition {
     /// Holds a follower's fetch until the leader has new records or offsets.
     ///
     /// The wait also ends when the partition epoch changes from `reported_in`. This makes the follower report its
-    /// progress again, in case the leader ignored the report because it did not yet know the follower as a replica.
+    /// progress again, in case the leader ignored the report because it did not yet know that the follower is a
+    /// replica.
     async fn wait_for_news(
         &self,
         epoch: LeaderEpoch,

@@ -197,7 +197,7 @@ mod tests {
         }
     }
 
-    /// A difference in either direction is found. The missing fraction of a second in `Date` is no difference.
+    /// Clock skew is detected in either direction. The fraction of a second that `Date` omits does not count as skew.
     #[test]
     fn skews() {
         let date = Some("Tue, 14 Nov 2023 22:13:20 GMT");

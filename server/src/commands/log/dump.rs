@@ -312,7 +312,7 @@ fn record_line(record: &Record<'_>) -> String {
     format!("    {}: time {time}, key {}, value {}{headers}\n", record.offset, shown(record.key), shown(record.value))
 }
 
-/// Writes a record as `consume` does, with its kind, and without the partition if it is not known.
+/// Writes a record as `consume` does, and adds the record's kind. An unknown partition is omitted.
 fn record_json(partition: Option<u32>, record: &Record<'_>) -> Result<String, String> {
     let line = object::to_line(&tidegate_client::Record::from_stored(partition.unwrap_or_default(), record))?;
     let fields = match partition {

@@ -1,4 +1,4 @@
-//! Formats the damage and errors that the `log` commands find, as JSON, as text, or as a command failure.
+//! The `log` commands use this module to report damage and errors as JSON, as text, or as a command failure.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -13,7 +13,7 @@ use tidegate_transfer::terminal::output::{Output, table};
 use super::findings::{failure, finding_json, name, refuse_damage, sentence};
 
 /// Checks a data directory or one partition for damage. If a node is running, apparent damage is checked up to three
-/// times, because it can be a write in progress.
+/// times, because a write in progress can look like damage.
 pub(super) fn run(path: &Path, is_locked: bool, output: &Output) -> Result<(), Failure> {
     let mut again = |attempts: u32| {
         let goes_on = is_locked && attempts < 3;

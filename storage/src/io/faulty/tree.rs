@@ -142,8 +142,8 @@ impl Tree {
 mod tests {
     use super::*;
 
-    /// A journal keeps the order of changes within a directory. Without one, any change may be lost alone. A rename is
-    /// never done in part. The sync of a directory makes only its own entries durable.
+    /// A journaling file system keeps the order of changes within a directory. Others may lose any single change. A
+    /// rename is never done in part. The sync of a directory makes only its own entries durable.
     #[test]
     fn changes_of_directories_come_in_order_or_not() {
         let entry = |directory, name: &str| (directory, name.to_owned());

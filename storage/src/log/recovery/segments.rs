@@ -100,7 +100,8 @@ impl<'a> SegmentRecovery<'a> {
     }
 
     /// Recovers a sealed segment whose successor starts at `next`. Also returns the segment's entry for
-    /// `segment-checkpoint`, which lets the next recovery skip it, or `None` if its indexes cannot be written.
+    /// `segment-checkpoint`, or `None` if the segment's indexes cannot be written. The entry lets the next recovery
+    /// skip the segment.
     pub(super) fn sealed(
         &mut self,
         base: Offset,
@@ -162,8 +163,8 @@ impl<'a> SegmentRecovery<'a> {
         self.last_arrival = self.last_arrival.max(arrivals.get().last);
     }
 
-    /// Scans the part of a segment that `segment-checkpoint` does not list as synced. Also returns whether any part
-    /// could be skipped.
+    /// Scans a segment, skipping the part that `segment-checkpoint` lists as synced. Also returns whether any part was
+    /// skipped.
     fn read(
         &mut self,
         base: Offset,

@@ -10,8 +10,8 @@ use crate::files::suspect_segments::RewrittenSegment;
 use crate::segment::ActiveSegment;
 use crate::segment::disk::Disk;
 
-/// Replaces the last segment with a fresh copy if a sync of it has failed, because the page cache may then hold bytes
-/// that are not on the disk and that no later sync would write.
+/// Replaces the last segment with a fresh copy if syncing the segment has failed. After such a failure, the page cache
+/// may hold bytes that are not on the disk, and no later sync would write them.
 pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let Some(last) = bases.last() else { return Ok(()) };

@@ -19,7 +19,7 @@ use tokio::task::yield_now;
 use super::acl_terms::{read, select, write};
 use super::items::{Status, check_count};
 
-/// Maximum number of ACLs in one metadata log entry, and in its audit event.
+/// Maximum number of ACLs in one metadata log entry, and in the audit event for that entry.
 const ACLS_PER_CHANGE: usize = 500;
 
 pub(crate) async fn describe_acls(context: &Context, request: DescribeAclsRequest) -> DescribeAclsResponse {

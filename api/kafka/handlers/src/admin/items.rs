@@ -12,7 +12,8 @@ use tidegate_kafka::errors;
 use tidegate_model::error::Violation;
 use tidegate_types::{NodeId, PartitionIndex};
 
-/// Maximum number of items in a request, and of partitions that it creates. Kafka's controller has the same limit.
+/// The most items that a request may have, and the most partitions that it may create. Kafka's controller has the same
+/// limit.
 pub(super) const ITEMS_MAX: usize = 10_000;
 /// The estimated memory that one config or synonym takes in an admin response before it is encoded.
 pub(super) const CONFIG_BYTES: usize = 192;

@@ -59,7 +59,7 @@ pub(crate) async fn describe_log_dirs(context: &Context, request: DescribeLogDir
 }
 
 /// Handles `AlterReplicaLogDirs` without moving any replica, because a node has only one log directory. The request is
-/// supported because the rollback plans of Kafka's reassignment tool name the directory.
+/// supported because Kafka's reassignment tool writes rollback plans that name the log directory.
 pub(crate) async fn alter_replica_log_dirs(
     context: &Context,
     request: AlterReplicaLogDirsRequest,

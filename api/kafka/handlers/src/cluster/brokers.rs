@@ -35,8 +35,8 @@ pub(super) fn first_live(image: &MetadataImage, nodes: impl IntoIterator<Item = 
     nodes.into_iter().find(|node| live_address(image, *node).is_some()).map_or(NO_BROKER, broker_id).into()
 }
 
-/// The broker that Kafka clients are told is the controller. Any node can forward admin requests, so this broker need
-/// not be the real controller. The real controller might not be a broker at all.
+/// The broker that is reported to Kafka clients as the controller. Any node can forward admin requests, so this broker
+/// need not be the real controller. The real controller might not be a broker at all.
 pub(super) fn controller(context: &Context, image: &MetadataImage) -> BrokerId {
     first_live(image, [context.gateway.node_id()].into_iter().chain(image.nodes.keys().copied()))
 }

@@ -42,7 +42,7 @@ pub(crate) async fn find_coordinator(context: &Context, request: FindCoordinator
 struct CoordinatorFinder<'c> {
     context: &'c Context,
     key_type: i8,
-    /// Whether creating the coordinators' internal topic failed, so that this request does not try again.
+    /// Whether creating the coordinators' internal topic failed. If so, this request does not try again.
     has_failed: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Handles the requests for share group offsets. A partition's start offset is the lowest offset that the queue has not
-//! finished.
+//! Handles the requests for share group offsets. A partition's start offset is the offset of the first record that the
+//! group's queue has not finished processing.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

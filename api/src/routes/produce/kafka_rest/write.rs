@@ -72,7 +72,8 @@ impl ReceivedRequest {
 /// Waits until all records are written, and writes the response.
 ///
 /// # Errors
-/// 504 `partial-write` with the field `offsets` if some records are written, else the problem that all records have.
+/// 504 `partial-write` with the field `offsets` if some records are written, or else the error with which all records
+/// failed.
 pub(super) async fn finish(pending: PendingProduce, timeout: Duration) -> Result<Response, ApiError> {
     let retry_by = pending.retry_by();
     let produced = pending.wait(timeout).await.map_err(|error| problem(error).with_retry_advice(retry_by))?;

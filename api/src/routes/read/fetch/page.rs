@@ -111,7 +111,7 @@ mod tests {
         body["records"].as_array().unwrap().iter().map(|record| record["offset"].as_u64().unwrap()).collect()
     }
 
-    /// Pages that are read one after the other hold each record once, whatever limits them.
+    /// Consecutive pages contain each record exactly once, whichever limit ends a page.
     #[test]
     fn pages_join_without_a_gap() {
         let mut log = ones(10, 5);

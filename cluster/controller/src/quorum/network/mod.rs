@@ -298,8 +298,8 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 
 /// Handles an RPC from another node's [`MemberClient`].
 ///
-/// A leader's store id is not checked against the membership, because a lagging node may still know an earlier store of
-/// that leader. This is safe: a node that has lost its store starts no election and gets no vote, so it never leads.
+/// A leader's store id is not checked, because the membership on a lagging node may still list that leader's earlier
+/// store. This is safe: a node that has lost its store starts no election and gets no vote, so it never leads.
 pub(super) async fn answer(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,

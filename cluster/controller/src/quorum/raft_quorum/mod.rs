@@ -235,8 +235,8 @@ impl RaftQuorum {
         }
     }
 
-    /// Returns this node's role, the voters, and this node's membership entry. Reads Raft's state directly, because its
-    /// metrics lag at startup.
+    /// Returns this node's role, the voters, and this node's membership entry. Reads Raft's state directly, because
+    /// Raft's metrics lag at startup.
     async fn membership_state(&self) -> Result<(ServerState, Vec<u64>, Option<Member>), QuorumError> {
         let id = self.me.node_id.get();
         let state = self.raft.with_raft_state(move |state| {

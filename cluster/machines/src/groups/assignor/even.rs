@@ -41,7 +41,8 @@ fn quotas(topics: &[TopicAllotments], subscribers: usize, partitions: usize) -> 
     quotas
 }
 
-/// Takes `count` partitions from a subscriber, each time from the topic in which it is furthest above an even split.
+/// Takes `count` partitions from a subscriber, one at a time. Each comes from the topic in which the subscriber exceeds
+/// an even share by the most.
 fn release(topics: &mut [TopicAllotments], sizes: &[usize], subscriber: usize, count: usize) {
     let surplus = |topic: usize, owned: usize, subscribers: usize| {
         (owned * subscribers).cast_signed() - sizes[topic].cast_signed()

@@ -17,8 +17,8 @@ pub struct MemberInput<'a> {
     pub instance_id: Option<&'a str>,
     /// The topics that the member subscribes to. Topics that do not exist are ignored.
     pub topics: &'a BTreeSet<TopicId>,
-    /// The member's last target assignment. Partitions that no longer exist, or whose topic it no longer subscribes to,
-    /// are ignored.
+    /// The member's last target assignment. A partition is ignored if it no longer exists, or if the member no longer
+    /// subscribes to its topic.
     pub current: &'a Assignment,
 }
 

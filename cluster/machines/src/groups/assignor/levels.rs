@@ -58,8 +58,9 @@ impl<'a> Levels<'a> {
         levels
     }
 
-    /// Gives the free partitions to the subscribers with the fewest partitions. Then moves partitions from subscribers
-    /// with many partitions to those with at least two less. Returns whether anything changed.
+    /// Gives the free partitions to the subscribers with the fewest partitions. Then moves partitions from one
+    /// subscriber to another as long as the giver has at least two more than the receiver. Returns whether anything
+    /// changed.
     fn level(mut self) -> bool {
         let mut changed = false;
         while let Some(Receiver { load: lowest, subscriber: to, .. }) = self.receivers.first().copied() {

@@ -22,9 +22,9 @@ use group::Group;
 
 pub use input::{Assignment, MemberInput, TopicInput};
 
-/// Assigns each partition of a topic to one member that subscribes to the topic. `members` are by member id.
+/// Assigns each partition of a topic to one member that subscribes to the topic. `members` is keyed by member id.
 ///
-/// The result has an entry for each member; it is empty if there is nothing for the member. Partitions of a topic
+/// The result has an entry for each member. The entry is empty if the member gets no partitions. Partitions of a topic
 /// without subscribers are not assigned.
 pub fn assign<'a>(
     assignor: Assignor,

@@ -9,8 +9,8 @@ use super::group::{Group, Member, Topic};
 /// Chooses the new owner of each of a topic's partitions. A member that must give some up keeps those with the lowest
 /// numbers.
 ///
-/// If racks are known, members prefer partitions with a replica in their rack, both when they keep some and when they
-/// get new ones.
+/// If racks are known, a member prefers partitions with a replica in its rack. This applies both to the partitions that
+/// it keeps and to new ones.
 pub(super) fn place(
     group: &Group<'_>,
     topic: &Topic<'_>,

@@ -183,7 +183,7 @@ impl Barrier {
         self.members.iter().map(one).collect()
     }
 
-    /// The member's entry for the assignor that the group has chosen or, failing that, for its preferred assignor.
+    /// The member's entry for the group's chosen assignor. If there is none, the member's own first choice.
     pub(crate) fn protocol_of<'p>(&self, participant: &'p Participant) -> Option<&'p ClassicProtocol> {
         let chosen = self.protocol.as_ref().and_then(|name| participant.member.protocol(name));
         chosen.or(participant.member.protocols.first())

@@ -15,8 +15,8 @@ use crate::groups::kafka_calls::{ClassicJoin, ClassicSync, KafkaMember, KafkaRep
 use crate::groups::log_record::GroupRecord;
 use crate::groups::owners::Growth;
 
-/// The factor for estimating a classic group's memory: it keeps each member twice, in the current state and in the
-/// stored state.
+/// The factor for estimating a classic group's memory. The group keeps each member twice, in the current state and in
+/// the stored state.
 const COPIES: usize = 2;
 
 impl GroupCoordinator {

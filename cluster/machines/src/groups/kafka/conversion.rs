@@ -1,8 +1,8 @@
 //! Converts a group between client-side assignment (a classic group) and assignment by the coordinator. Classic members
 //! keep their partitions.
 //!
-//! The classic group's record is written first and deleted last, so it exists if the log ends in the middle of a
-//! conversion.
+//! The classic group's record is written first and deleted last, so that record still exists if the log ends in the
+//! middle of a conversion.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -19,8 +19,9 @@ use crate::groups::kafka_calls::{
 use crate::groups::state::{Group, GroupSubscription};
 
 impl ClassicProtocol {
-    /// Whether the coordinator can take over partition assignment from this client-side assignor. It can if the
-    /// assignor sends no user data, or is a standard assignor, whose user data only serves stickiness.
+    /// Whether the coordinator can take over partition assignment from this client-side assignor. This is possible if
+    /// the assignor sends no user data. It is also possible for a standard assignor, which uses that data only to keep
+    /// partitions with their previous owners.
     pub(super) fn is_replaceable(&self, has_user_data: bool) -> bool {
         !has_user_data || Assignor::from_name(&self.name).is_some()
     }
@@ -51,8 +52,8 @@ impl GroupSubscription {
 }
 
 impl Group {
-    /// The first protocol in `join` that all other classic members support. They need a common protocol if the group
-    /// becomes classic again.
+    /// The first protocol in `join` that all other classic members support. The members need a common protocol if the
+    /// group becomes classic again.
     fn common_protocol<'j>(&self, member: &MemberId, join: &'j ClassicJoin) -> Option<&'j ClassicProtocol> {
         let replaced = join.member.instance_id.as_ref().and_then(|instance| self.holder(instance)).unwrap_or(member);
         let others =

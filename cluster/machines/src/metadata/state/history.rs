@@ -1,5 +1,5 @@
 //! Applies the commands that record restores and removed tombstones, and that keep leader epochs from being reused.
-//! Readers rely on both to detect that a log has changed.
+//! Readers rely on that history and on the epochs to detect that a log has changed.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
 
 use super::{Changes, MetadataState};
 
-/// The cap on a leader epoch that is derived from the clock as a number of elapsed seconds (about 34 years). It keeps a
-/// clock that is far ahead from using up more than half of all epochs.
+/// The highest leader epoch that can be derived from the clock. Such an epoch counts seconds, so the limit is about 34
+/// years. Even a clock that is far ahead therefore cannot use up more than half of all epochs.
 const AGE_SECONDS_MAX: i32 = i32::MAX / 2;
 /// The start of 2026, before which no topic was created. A restored topic's first leader epoch is at least the number
-/// of seconds since this time, so that it exceeds the epochs of the original topic.
+/// of seconds since this time, so that the epoch exceeds those of the original topic.
 const FIRST_CREATION: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 
 /// Derives a leader epoch from the clock: the number of seconds from `since` to `now`.
@@ -26,8 +26,8 @@ fn age(since: Timestamp, now: Timestamp) -> LeaderEpoch {
 
 impl MetadataState {
     /// A new topic's first leader epoch. It is above the epochs of a deleted topic with the same name, and above those
-    /// of the topic being restored, because Kafka clients ignore metadata that lowers the epoch for a topic id they
-    /// know.
+    /// of the topic being restored. A lower epoch would not work, because Kafka clients ignore metadata that lowers the
+    /// epoch of a known topic id.
     pub(super) fn first_epoch(&self, topic: &Topic, is_restored: bool) -> LeaderEpoch {
         let after_deleted = self.image.retired_names.first_epoch(&topic.name);
         if is_restored {

@@ -291,9 +291,9 @@ impl MetadataState {
     }
 }
 
-/// Whether a partition can return to its `origin` replicas without losing acknowledged records. A new replica that has
-/// all records is dropped only if a former replica is in sync, or if two are eligible, because a single eligible
-/// replica may return from an older copy of its disk.
+/// Whether a partition can return to its `origin` replicas without losing acknowledged records. Cancelling drops the
+/// new replicas. If one of them has all records, then an `origin` replica must be in sync, or two `origin` replicas
+/// must be eligible. One eligible replica is not enough, because its disk may have been restored from an older copy.
 fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId]) -> bool {
     let is_kept = |node: &NodeId| origin.contains(node);
     let is_intact = |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);

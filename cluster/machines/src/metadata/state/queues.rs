@@ -50,8 +50,8 @@ impl MetadataState {
     }
 
     /// Links queues to newly created user accounts. A queue acts with the permissions of a principal, which need not
-    /// have an account. Once an account with that name exists, the link ensures that deleting the account stops the
-    /// queue.
+    /// have an account. Once an account with the principal's name exists, the queue is linked to it, so that deleting
+    /// the account stops the queue.
     pub(super) fn bind_queues_to_users(&mut self, changes: &mut Changes) {
         let bound = |queue: &Arc<QueueDefinition>| {
             let unbound = queue.runs_as.as_ref().filter(|it| it.credential.user_since.is_none())?;
@@ -67,7 +67,7 @@ impl MetadataState {
     }
 
     /// Sets an explicit `cleanup.policy` on a dead-letter topic, so that a cluster-wide default cannot turn on
-    /// compaction for it.
+    /// compaction for the topic.
     pub(super) fn protect_dead_letters(&self, topic: &mut Topic) -> Result<(), CommandRejection> {
         let uses_topic = |queue: &Arc<QueueDefinition>| queue.settings.dead_letter_topic.as_ref() == Some(&topic.name);
         if !self.image.queues.values().any(uses_topic) {

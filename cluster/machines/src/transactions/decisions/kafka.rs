@@ -17,8 +17,8 @@ use crate::transactions::state::{ENTRY_BYTES, Holder, LastRequest, PARTITION_BYT
 const PARTITIONS_MAX: usize = 10_000;
 
 impl Producer {
-    /// The Kafka client's last transaction, if it ran under the producer id and epoch `presented` and its commit or
-    /// abort has been decided. `None` if the client has been fenced.
+    /// The Kafka client's last transaction, provided that the transaction ran under the producer id and epoch in
+    /// `presented`, and that its commit or abort has been decided. `None` if the client has been fenced.
     fn decided_as(&self, presented: ProducerEpoch) -> Option<&Transaction> {
         let last = self.transaction.as_ref().filter(|last| last.phase != Phase::Open && last.id.producer == presented);
         last.filter(|last| self.holder == Holder::Kafka && last.reason != Some(AbortReason::Fenced))
@@ -184,9 +184,9 @@ impl Transactions {
         }
     }
 
-    /// Prepares an `EndTxn` for a client that keeps its producer epoch across transactions. The transaction's
-    /// partitions must first block its late writes and report its first offsets. Returns [`Reply::RevokeGuards`] to ask
-    /// for that, or `None` once `revoked` confirms it.
+    /// Prepares an `EndTxn` for a client that keeps its producer epoch across transactions. Each partition must first
+    /// block the transaction's late writes and report where the transaction starts. Returns [`Reply::RevokeGuards`] to
+    /// ask for these steps, or `None` once `revoked` confirms that they are done.
     fn keep_epoch(
         &mut self,
         name: &TransactionalId,

@@ -98,7 +98,7 @@ impl Reply {
         Decision { reply: self, waits_for: Some(name.clone()) }
     }
 
-    /// Updates a delayed reply just before it is sent: an `Ended` reply learns whether `read_committed` consumers can
+    /// Updates a delayed reply just before it is sent. In an `Ended` reply, sets whether `read_committed` consumers can
     /// now see the transaction.
     pub(super) fn when(mut self, woken: &Wakeup) -> Self {
         if let Self::Ended(ended) = &mut self {

@@ -111,8 +111,8 @@ pub enum Command {
     /// Records a restore from a backup, or a removal of tombstones, in a topic's metadata.
     AlterHistory { id: TopicId, change: HistoryChange },
     /// Raises the leader epoch of every leaderless partition, using the topic's age in seconds as the new epoch. A
-    /// single-node cluster does this at every start. Because the epoch comes from the clock, it is new even if the data
-    /// directory was restored from an older copy.
+    /// single-node cluster does this at every start. Because the epoch comes from the clock, the epoch is new even if
+    /// the data directory was restored from an older copy.
     AgeLeaderEpochs {
         /// When the node started.
         now: Timestamp,
@@ -141,7 +141,7 @@ pub enum Command {
     UnbindProducer {
         name: String,
         /// The epoch above which newly registered producer names start, so that a reused name never repeats an epoch.
-        /// It is at least the removed name's epoch.
+        /// The value is at least the removed name's epoch.
         retired_epoch: i64,
     },
     /// Removes all producer names that one user has registered.
@@ -345,8 +345,8 @@ pub type PartitionId = (TopicId, PartitionIndex);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSyncChange {
     pub partition: PartitionId,
-    /// The partition epoch that the leader has seen. The change applies only if this epoch is still current, and then
-    /// raises it.
+    /// The partition epoch that the leader has seen. The change applies only if this epoch is still current. Applying
+    /// it raises the epoch.
     pub partition_epoch: u32,
     /// The lagging followers to remove from the ISR.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -37,8 +37,8 @@ pub(crate) struct Proposal {
     partition_epoch: u32,
     leaving: Vec<NodeId>,
     joining: Vec<OnlineNode>,
-    /// The leader's log end offset at its election. It is set if the proposal confirms to the controller that all
-    /// remaining in-sync replicas have reached this offset.
+    /// The leader's log end offset at its election. This field is set if the proposal confirms to the controller that
+    /// all remaining in-sync replicas have reached this offset.
     pub(crate) confirmed: Option<Offset>,
 }
 
@@ -73,8 +73,8 @@ struct FollowerState {
     /// may come from an earlier replica on the same node, whose log has since been deleted.
     added_by: Option<u64>,
     reported: Option<LastReport>,
-    /// Whether the follower has made no progress since the leader proposed removing it from the ISR. This keeps it from
-    /// rejoining just because it is level with a high watermark that has stopped too.
+    /// Whether the follower has made no progress since the leader proposed removing it from the ISR. The flag keeps a
+    /// stalled follower from rejoining just because it has reached a high watermark that has stalled too.
     is_stuck: bool,
     /// Whether the follower's disk is full.
     is_full: bool,

@@ -40,7 +40,7 @@ impl Target {
     }
 
     /// Finds a resource whose configs the caller may change. Uses up-to-date metadata, because a change depends on the
-    /// old values.
+    /// configs' current values.
     pub(super) async fn to_alter(gateway: &Gateway, resource_type: i8, name: &str) -> Result<Self, Status> {
         let resource = if resource_type == TOPIC { Resource::topic(name) } else { Resource::CLUSTER };
         gateway.authorize(Operation::AlterConfigs, resource)?;

@@ -30,7 +30,7 @@ pub(super) const ONLY_IN_KAFKA: [(&str, &str); 16] = [
     ("segment.jitter.ms", "0"),
 ];
 
-/// Kafka broker configs that tune components which Tidegate does not have. Any value is accepted and ignored.
+/// Kafka broker configs for components that Tidegate does not have. Any value is accepted and ignored.
 const WITHOUT_EFFECT: [&str; 10] = [
     "background.threads",
     "leader.replication.throttled.rate",
