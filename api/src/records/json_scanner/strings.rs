@@ -63,7 +63,7 @@ impl<'a> Scanner<'a> {
         Ok(plain)
     }
 
-    /// Reads a `\uXXXX`, or two such escapes if they form a surrogate pair.
+    /// Reads a `\u` escape with its four hex digits, or two such escapes if they form a surrogate pair.
     fn unicode_escape(&mut self) -> Result<char, ScanError> {
         let unit = self.hex_escape()?;
         if let Some(c) = char::from_u32(unit) {
