@@ -17,7 +17,8 @@ pub(super) struct PendingAcks {
     rejections: VecDeque<Rejection>,
 }
 
-/// An append that is rejected because of records that the high watermark has not passed yet.
+/// An append that conflicts with records in the log, some of which may be at or above the high watermark. The rejection
+/// is held back until the high watermark has reached `log_end`.
 #[derive(Debug)]
 pub(super) struct Rejection {
     pub(super) reply: AppendReply,
@@ -49,9 +50,9 @@ impl PendingAcks {
         }
     }
 
-    /// Fails the appends whose last record lies at or after `from`. An append with records below `log_end` gets an
-    /// unknown outcome instead of `error`, because those records may still be replicated. A rejection that depends
-    /// on a record at or after `from` becomes a retryable error.
+    /// Fails the appends whose last record lies at or after `from`. An append that has records below `log_end` fails
+    /// with an unknown outcome instead of `error`, because those records may still be replicated. An append that is
+    /// waiting to be rejected because of a record at or after `from` gets a retryable error instead of that rejection.
     pub(super) fn fail(&mut self, from: Offset, log_end: Offset, error: &Error) {
         let first = self.queue.partition_point(|(_, receipt)| receipt.last_offset < from);
         for (reply, receipt) in self.queue.drain(first..) {

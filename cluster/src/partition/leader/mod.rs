@@ -54,12 +54,13 @@ struct LostRecords {
 }
 
 impl LostRecords {
-    /// Whether the controller no longer relies on the removed records. That is true in any of three cases: the
-    /// controller would not elect the replica without comparing logs; a later leader has confirmed that the replica has
-    /// all of that leader's records; or an unclean election has accepted a loss.
+    /// Whether this replica may become leader again although a repair has removed some of its records. That requires
+    /// one of three conditions: the controller would not elect the replica without first comparing its log with the
+    /// other replicas' logs; the leader of a later epoch has confirmed its in-sync replicas to the controller; or an
+    /// unclean election has since accepted the loss of records.
     ///
-    /// The role must have changed since the repair. Until then, the leader or the controller may still act on a log end
-    /// offset that the replica reported before the repair.
+    /// In addition, the partition's leadership must have changed since the repair. Until then, the leader or the
+    /// controller may still act on a log end offset that the replica reported before the repair.
     fn are_settled_by(&self, assignment: &Assignment) -> bool {
         let is_confirmed = assignment.role.epoch() > self.role.epoch() && !assignment.is_unconfirmed;
         let is_accepted = assignment.unclean_epoch > self.role.epoch();
@@ -75,9 +76,9 @@ pub(super) struct Leader {
     pub(super) first_sequences: FirstSequences,
     pending: PendingAcks,
     high_watermark: HighWatermark,
-    /// While this is set, the replica resigns if it is elected. The value need not survive a restart, because the
-    /// controller compares a restarted replica's log with the other eligible replicas' logs before electing the
-    /// restarted replica.
+    /// Set after a repair has removed records that may have counted towards an acknowledgement. While this is set, the
+    /// replica resigns if it is elected leader. The value need not survive a restart, because the controller elects a
+    /// restarted replica only after comparing its log with the logs of the other eligible replicas.
     lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
 }
@@ -257,7 +258,7 @@ impl Leader {
                 return self.write(append, Some((first, written)), write, state, context);
             }
             Decision::Buffer(gap) => return self.reorder_buffer.insert(append, gap, context.instant),
-            Decision::Refuse(error) => return append.reply.send(Err(error)),
+            Decision::Refuse(error) => return self.reject(append.reply, error, write.end()),
             Decision::Duplicate(first, last) => (first, last, DuplicateStatus::Replayed),
             Decision::Forgotten { below } => {
                 (below.saturating_sub(1), below.saturating_sub(1), DuplicateStatus::Forgotten)
@@ -284,9 +285,10 @@ impl Leader {
         self.acknowledge(append.reply, receipt, write);
     }
 
-    /// Adds a commit or abort marker to the next disk write, if the marker's transaction is still open. The result
-    /// always names the log's last offset, so that the response waits until that offset is replicated. A retry
-    /// therefore also waits for the marker that its first attempt wrote.
+    /// Adds a commit or abort marker to the next disk write, if the marker's transaction is still open. Whether or not
+    /// a marker is added, the returned receipt holds the log's last offset, so that the response waits until that
+    /// offset is replicated. A retry, which adds no marker, therefore still waits for the marker that its first attempt
+    /// wrote.
     fn write_marker(
         &self,
         marker: Marker,
@@ -387,15 +389,19 @@ impl Leader {
         }
     }
 
-    /// Rejects an append. With `acks=all`, a failed condition is reported only once the high watermark has reached
-    /// `log_end`. Until then, a failover could remove the conflicting records, and a delayed attempt of the same
-    /// request could succeed after the client was told that it had failed.
+    /// Rejects an append. If the append has `acks=all` and conflicts with records in the log, the error is sent only
+    /// once the high watermark has reached `log_end`. Until then, a failover could remove the conflicting records, and
+    /// a delayed attempt of the same request could succeed after the client was told that it had failed.
     fn reject(&mut self, reply: AppendReply, error: Error, log_end: Offset) {
-        let is_condition = matches!(
+        let is_conflict = matches!(
             error,
-            Error::OffsetMismatch { .. } | Error::Transaction(TransactionError::ConditionFailed { .. })
+            Error::OffsetMismatch { .. }
+                | Error::SequenceGap { .. }
+                | Error::ProducerFenced { .. }
+                | Error::IdempotencyKeyReused
+                | Error::Transaction(TransactionError::ConditionFailed { .. })
         );
-        if is_condition && reply.acks == Acks::All && self.high_watermark.get() < log_end {
+        if is_conflict && reply.acks == Acks::All && self.high_watermark.get() < log_end {
             self.pending.push_rejection(Rejection { reply, error, log_end });
         } else {
             reply.send(Err(error));

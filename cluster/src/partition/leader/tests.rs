@@ -450,6 +450,23 @@ fn an_offset_mismatch_waits_for_the_high_watermark() {
     assert_eq!(attempts.each_mut().map(Pending::answer), [at(0), Some(Err(ErrorCode::OffsetMismatch))]);
 }
 
+/// A client renumbers a batch after a sequence gap. If a failover removed the record that caused the gap, a delayed
+/// attempt could be written as well.
+#[test]
+fn a_sequence_gap_waits_for_the_high_watermark() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let _first = fixture.numbered(1, 0);
+    let mut late = fixture.numbered(1, 2);
+    fixture.next_write().run(&mut fixture.log, &Counts::new()).unwrap();
+
+    fixture.instant = fixture.leader.next_due().unwrap();
+    assert!(fixture.next_write().is_empty());
+    assert_eq!(late.answer(), None);
+
+    fixture.sync();
+    assert_eq!(late.answer(), Some(Err(ErrorCode::SequenceGap)));
+}
+
 /// The controller starts a new epoch with the same leader when it discards a damaged follower. It then ignores a
 /// resignation from the old epoch.
 #[test]
