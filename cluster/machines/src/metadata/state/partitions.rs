@@ -18,7 +18,7 @@ use crate::metadata::election::{
 const ENDED_REASSIGNMENTS_MAX: usize = 100;
 
 impl MetadataState {
-    /// The state of a topic's new partitions with these replicas.
+    /// Builds the initial state of a topic's new partitions. `assignments` lists the replica nodes of each partition.
     pub(super) fn new_partitions(
         &self,
         assignments: &[Vec<NodeId>],
@@ -291,17 +291,18 @@ impl MetadataState {
     }
 }
 
-/// Whether a partition can return to its `origin` replicas without losing acknowledged records. Cancelling drops the
-/// new replicas. If one of them has all records, then an `origin` replica must be in sync, or two `origin` replicas
-/// must be eligible. One eligible replica is not enough, because its disk may have been restored from an older copy.
+/// Whether a move can be cancelled without losing acknowledged records. Cancelling keeps the `origin` replicas and
+/// deletes the new ones, so an `origin` replica must be in sync, or two must be eligible to lead and not suspected of
+/// data loss. Two are needed because the disk of one may have been restored from an older copy. One is enough if no new
+/// replica is in sync or eligible, because the new replicas then have no complete log to offer.
 fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId]) -> bool {
     let is_kept = |node: &NodeId| origin.contains(node);
     let is_intact = |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);
     let kept_eligible = partition.eligible.iter().filter(|node| is_kept(node) && is_intact(node)).count();
+    let drops_complete_log = !partition.in_sync.iter().chain(&partition.eligible).all(is_kept);
+    let needed = if drops_complete_log { INTACT_REPLICAS_MIN } else { partition.eligible.len().min(1) };
 
-    partition.in_sync.iter().any(is_kept)
-        || kept_eligible >= INTACT_REPLICAS_MIN
-        || partition.in_sync.iter().chain(&partition.eligible).all(is_kept)
+    partition.in_sync.iter().any(is_kept) || kept_eligible >= needed
 }
 
 fn in_sync_effects(before: &[NodeId], after: &[NodeId]) -> impl Iterator<Item = Effect> {

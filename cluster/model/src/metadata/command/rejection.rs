@@ -26,7 +26,7 @@ pub enum CommandRejection {
     TopicExists,
     #[error("there is no such topic")]
     TopicNotFound,
-    /// The number of partitions differs from what the proposer has seen.
+    /// The topic's partition count has changed since the proposing node prepared the command.
     #[error(
         "the topic was changed concurrently and now has {actual} partitions; retry if you still need more partitions"
     )]
@@ -34,7 +34,8 @@ pub enum CommandRejection {
         /// The current number of partitions.
         actual: u32,
     },
-    /// The next producer id differs from what the proposer has seen.
+    /// The block of producer ids cannot be reserved, because it does not start at the next free id. Another request has
+    /// reserved ids since the proposing node prepared the command.
     #[error(
         "cannot reserve the producer ids, because a concurrent request reserved them first; the next free id is \
          {next}"
@@ -55,7 +56,7 @@ pub enum CommandRejection {
     /// A partition has no replica or two replicas on one node, or there are no partitions.
     #[error("invalid replica assignment: each partition needs one or more replicas, all on different nodes")]
     BadAssignment,
-    /// The node was fenced, unfenced or registered again since the proposer has seen it.
+    /// The node was fenced, unfenced or registered again after the command was prepared.
     #[error("the node's state was changed concurrently; read it again and retry")]
     NodeChanged,
     /// The node cannot be removed, because it still has replicas.
@@ -87,26 +88,33 @@ pub enum CommandRejection {
     ReassignmentNotFound,
     /// A move cannot be cancelled, because too few of the partition's former replicas have all its records.
     #[error(
-        "cannot cancel the move: too few of the former replicas of {topic}-{partition} have all its records; \
-         start the nodes of those replicas, and wait until the replicas are in sync"
+        "cannot cancel the move: too few of the former replicas of {topic}-{partition} have all of the partition's \
+         records; start the nodes that hold the former replicas, and wait until those replicas are in sync, or let \
+         the move finish"
     )]
     CancelLosesRecords { topic: TopicName, partition: PartitionIndex },
     /// The limit on groups with their own configs has been reached.
-    #[error("no more groups can have configs, because the limit is reached; reset the configs of an unused group")]
+    #[error(
+        "cannot set the group's configs: the limit on groups with their own configs is reached; reset the \
+         configs of an unused group"
+    )]
     TooManyGroupConfigs,
-    /// The queue was created, changed or deleted since the proposer has seen the metadata.
+    /// The queue was created, changed or deleted after the command was prepared.
     #[error("the queue was changed concurrently; read it again and retry")]
     QueueChanged,
     /// The cluster or the owner has reached its limit on queues.
-    #[error("the limit on queues and their partitions would be exceeded; delete a queue with `tidegate queue delete`")]
+    #[error(
+        "the limit on queues would be exceeded (a queue that reads many partitions counts as several queues); delete a \
+         queue with `tidegate queue delete`"
+    )]
     TooManyQueues,
     /// Another queue has the dead-letter topic.
     #[error("another queue already uses this dead-letter topic; choose a different topic")]
     DeadLetterTopicInUse,
-    /// The new partitions would put the queues that read the topic over their limit.
+    /// A queue reads the topic, and the new partitions would put the cluster's queues over their combined limit.
     #[error(
-        "cannot add partitions: the queues that read this topic would have too many partitions; delete some of those \
-         queues, and retry"
+        "cannot add partitions: queues read this topic, and the cluster's queues together would then read too many \
+         partitions; delete some queues, and retry"
     )]
     TooManyQueuePartitions,
     /// The dead-letter topic of a queue would be compacted.

@@ -345,6 +345,17 @@ fn a_cancellation_does_not_rely_on_an_emptied_replica() {
     assert!(matches!(cancelled, Err(CommandRejection::CancelLosesRecords { .. })), "{cancelled:?}");
 }
 
+/// The new replica has not caught up, but its log is the longest that remains.
+#[test]
+fn a_cancellation_keeps_a_partial_copy_if_the_complete_one_is_lost() {
+    let mut cluster = Cluster::with(&[1]);
+    cluster.reassign(&[3]).fence(1).restart(1, Start::Emptied);
+    let id = cluster.partition().moving.as_ref().unwrap().reassignment;
+
+    let cancelled = cluster.apply(&Command::CancelReassignment { id });
+    assert!(matches!(cancelled, Err(CommandRejection::CancelLosesRecords { .. })), "{cancelled:?}");
+}
+
 /// Without a request or the config, a partition stays offline rather than lose records. The config waits for the
 /// reports of all online replicas, so that the longest log leads.
 #[test]
