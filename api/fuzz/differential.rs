@@ -43,7 +43,8 @@ fn whole<'a, T>(text: &'a str, depth_max: usize, read: fn(&mut Scanner<'a>) -> R
     }
 }
 
-/// Reads a value field by field and element by element, as the readers of records do.
+/// Builds a [`Value`] with the scanner, reading each object field and array element separately, as the code that parses
+/// JSON records does.
 fn tree(scanner: &mut Scanner<'_>) -> Result<Value, ScanError> {
     match scanner.peek() {
         Some(b'"') => scanner.string("").map(Value::from),

@@ -20,8 +20,8 @@ pub(crate) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("pr
 /// In a `sequence-gap` error, the producer sequence that the client sent.
 pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
 
-/// Whether `headers` contains any of `names`. Each lookup hashes a name, so a single scan is cheaper for headers that
-/// are usually absent.
+/// Whether `headers` contains any of `names`. This scans the headers once instead of looking up each name, because
+/// every lookup has to hash the name. The scan is cheaper for headers that are usually absent.
 pub(crate) fn has_any(headers: &HeaderMap, names: &[HeaderName]) -> bool {
     headers.keys().any(|name| names.contains(name))
 }

@@ -132,8 +132,10 @@ fn http_server(state: &ApiState, admin: AdminRoutes) -> HttpServer {
         .with_shortcut(routes::shortcut::to_records(state.clone(), layer))
 }
 
-/// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after
-/// [`ApiConfig::drain_linger`] and [`ApiConfig::drain_timeout`], when the other connections are cut off.
+/// Serves `listener` until `shutdown` completes. Then waits for the open connections to finish their requests and
+/// close.
+///
+/// Connections that are still open after [`ApiConfig::drain_linger`] plus [`ApiConfig::drain_timeout`] are cut off.
 ///
 /// The futures are boxed, so that the caller's crate does not compile the server again
 /// (docs/decisions/build-profiles.md).

@@ -46,8 +46,8 @@ impl TrustedProxies {
     /// farthest hop if all are trusted.
     ///
     /// # Errors
-    /// 400 `malformed-header` if a trusted proxy appended no address. The proxy's own address is not used instead,
-    /// because it might have more permissions than the client.
+    /// 400 `malformed-header` if a trusted proxy appended an `X-Forwarded-For` entry that is not an IP address. The
+    /// proxy's own address is not used instead, because that address might have more permissions than the client.
     pub(crate) fn client_of(&self, peer: IpAddr, headers: &HeaderMap) -> Result<IpAddr, ApiError> {
         if !self.contains(peer) {
             return Ok(peer);

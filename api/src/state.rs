@@ -54,11 +54,13 @@ pub struct ApiConfig {
     /// Additional accepted `Host` names: `log.example.com`, `*.example.com` for all its subdomains, or `*` for any
     /// name.
     pub allowed_hosts: Vec<String>,
-    /// Whether the listener is on loopback. Then names of private networks are not accepted as `Host`.
+    /// Whether the listener is bound to a loopback address. If so, a name in the `Host` header is not accepted merely
+    /// because it is a private network name, such as a name without a dot.
     pub loopback: bool,
-    /// Whether clients reach the node on loopback although it listens elsewhere, as in a container whose port is
-    /// published on 127.0.0.1. `Host` names without a dot are then accepted, because such names exist only in private
-    /// networks.
+    /// Whether clients reach the node through a loopback address although the listener is bound to another address, as
+    /// in a container whose port is published on 127.0.0.1.
+    ///
+    /// If so, the only private network names that are accepted by default in the `Host` header are those without a dot.
     pub published_on_loopback: bool,
     /// The TLS of the listener; if `None`, it speaks plain HTTP.
     pub tls: Option<Tls>,

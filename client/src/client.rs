@@ -70,7 +70,8 @@ impl ClientBuilder {
 
     /// Sets the headers of all requests, such as an API key.
     ///
-    /// They are sent to the named servers, and to the other nodes of their cluster. The client follows no redirects.
+    /// The headers are sent to the servers given to this builder, and to the other nodes of the same cluster. The
+    /// client does not follow redirects, so a redirect cannot send the headers elsewhere.
     #[must_use]
     pub fn headers(mut self, headers: RequestHeaders) -> Self {
         self.headers = headers;

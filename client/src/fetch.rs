@@ -328,7 +328,7 @@ pub(crate) fn offsets_call(topic: &str, partition: u32, query: Option<OffsetQuer
 /// The records that match a filter.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MatchingRecords {
-    /// The records, by offset in each partition; may be empty.
+    /// The records that match the filter, in offset order within each partition. May be empty.
     pub records: Vec<Record>,
     /// The offset at which the next filtered fetch should continue, by partition.
     pub next_offsets: BTreeMap<u32, u64>,
@@ -346,8 +346,11 @@ impl Client {
         FetchedRecords::read(&self.send(&records_call(topic, partition, fetch)).await?, fetch.start())
     }
 
-    /// Returns the next records for which the CEL expression `filter` is true. `offsets` has the first offset of each
-    /// partition. The call waits up to `max_wait` for any record, matching or not.
+    /// Returns the next records for which the CEL expression `filter` is true. `offsets` maps each partition to read to
+    /// the offset at which to start.
+    ///
+    /// The call waits up to `max_wait` for new records, but any record ends the wait, even one that does not match. The
+    /// result can therefore be empty before `max_wait` has passed.
     ///
     /// # Errors
     /// Fails with `validation-failed` for an invalid expression. See also [`Client::fetch`].

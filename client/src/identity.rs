@@ -26,8 +26,8 @@ pub struct BoundProducer {
     pub name: String,
     /// The id that is bound to the name.
     pub producer_id: i64,
-    /// The named producer's new epoch, which is at least 32768. Requests that use this producer name with any other
-    /// epoch are rejected.
+    /// The named producer's new epoch, which is at least 32768, because lower epochs are reserved for clients that
+    /// choose their own. Requests that use this producer name with any other epoch are rejected.
     pub epoch: i64,
 }
 
@@ -86,8 +86,8 @@ fn check(response: &HttpResponse, producer_id: i64, epoch: i64) -> Result<(), Er
     }
 }
 
-/// If the server does not support idempotent producers, replaces its error with a clearer one. `instead` tells the user
-/// what to do.
+/// Replaces the message of a 404 or 405 error with one that says that the server does not support idempotent producers.
+/// `instead` is appended to the message, and tells the user what to do. Other errors are returned unchanged.
 fn explain_unsupported(error: Error, instead: &str) -> Error {
     match error {
         Error::Problem(problem) if matches!(problem.status, Some(404 | 405)) => Error::Problem(Box::new(Problem {

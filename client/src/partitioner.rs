@@ -27,8 +27,8 @@ impl PartitionChoice<'_> {
 
 /// Chooses partitions. Any `Fn(&NewRecord, &PartitionChoice) -> u32` is a partitioner.
 ///
-/// It is called once for each record while other senders wait, so it should be fast, and it must not call the producer.
-/// If the partition does not exist, the send fails.
+/// The partitioner is called once for each record, and other sends wait during the call. It should therefore be fast,
+/// and it must not call the producer. If it returns a partition that does not exist, the send fails.
 pub trait Partitioner: Send + Sync {
     /// Returns the partition of `record`.
     fn partition(&self, record: &NewRecord, choice: &PartitionChoice<'_>) -> u32;
@@ -51,8 +51,9 @@ impl<F: Fn(&NewRecord, &PartitionChoice<'_>) -> u32 + Send + Sync> Partitioner f
     }
 }
 
-/// Uses the key's murmur2 hash, like the server and Kafka's clients. Records without a key go to one partition until
-/// its batch is full ([`Sticky`]).
+/// A partitioner that chooses the partition from the murmur2 hash of the key, as the server and Kafka's clients do.
+///
+/// Records without a key go to one partition until that partition's batch is full (see [`Sticky`]).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyHash;
 

@@ -145,8 +145,8 @@ impl Produced {
     }
 }
 
-/// The number of records according to the batches' headers. `None` if the bytes are invalid; the server will report
-/// that.
+/// Returns the number of records in `batches`, according to the batch headers. Returns `None` if the batches cannot be
+/// parsed. That is not treated as an error here, because the server rejects invalid batches.
 fn record_count(batches: &Bytes) -> Option<u64> {
     let mut count = 0_u64;
     for batch in StoredBatches::new(batches.clone()) {
@@ -191,8 +191,8 @@ impl Lines {
     /// Appends a record.
     ///
     /// # Errors
-    /// [`Error::Input`] if the record cannot be written as JSON, or its JSON value has line breaks. The stream then
-    /// stays as it was.
+    /// [`Error::Input`] if the record cannot be written as JSON, or its JSON value has line breaks. In both cases,
+    /// nothing is appended.
     pub fn push(&mut self, record: &NewRecord) -> Result<(), Error> {
         let start = self.bytes.len();
         let written = serde_json::to_writer(&mut self.bytes, record).map_err(|error| Error::Input(error.to_string()));
@@ -263,8 +263,10 @@ impl Client {
     }
 
     /// Writes records to one partition, but only if the log has reached `expected_offset` and has no record at or after
-    /// that offset. Transaction markers and aborted records also occupy offsets, so the first record can get a higher
-    /// offset.
+    /// that offset.
+    ///
+    /// Transaction markers and aborted records do not count as records for this check, but they occupy offsets. The
+    /// first written record can therefore get an offset higher than `expected_offset`.
     ///
     /// # Errors
     /// Fails with `offset-mismatch`, which includes `records_end`, if the condition is not met. This also happens on a
@@ -287,8 +289,8 @@ impl Client {
     /// Writes a stream of records. The server writes the records in parts as they arrive.
     ///
     /// # Errors
-    /// A problem's `extras` contain `committed_records`, the number of written records, and `line`, where the server
-    /// stopped. The common request errors also apply.
+    /// If the server stops partway, the error's `extras` contain `committed_records` (the number of records written)
+    /// and `line` (the line of the request body at which the server stopped). The common request errors also apply.
     pub async fn produce_lines(
         &self,
         topic: &str,
@@ -340,7 +342,8 @@ impl Client {
     }
 }
 
-/// The offset after the last batch. `None` if the bytes are invalid; the server will report that.
+/// Returns the offset after the last batch in `batches`. Returns `None` if the batches cannot be parsed. That is not
+/// treated as an error here, because the server rejects invalid batches.
 fn end_of(batches: &Bytes) -> Option<u64> {
     let last = StoredBatches::new(batches.clone()).last()?.ok()?;
     Some(last.header.last_offset().get() + 1)

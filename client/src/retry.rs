@@ -13,7 +13,8 @@ use crate::error::Error;
 use crate::transport::backoff::backoff;
 use crate::transport::call::{Call, HttpResponse};
 
-/// The maximum time for which a request is retried. A server remembers an idempotency key for twice as long.
+/// The maximum time for which a request is retried. It is half the time for which a server remembers a request's
+/// idempotency key, so that the server still recognizes the last retry as a duplicate.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(300);
 /// The delay before the first retry. It is short, because a conflict with another transaction often clears in this
 /// time.
@@ -61,10 +62,11 @@ pub(crate) async fn send(client: &Client, call: &Call) -> Result<HttpResponse, E
 }
 
 /// Builds the error to report after all attempts of a request have failed. `unclear` is the error of an earlier attempt
-/// that may have succeeded. If there is one, the result reports possible side effects.
+/// that may have succeeded. If `unclear` is set, the returned error says that the request may have taken effect.
 ///
-/// The exception is a `last` error that is a non-retryable conflict (409). It proves that no attempt succeeded, because
-/// the server would otherwise have repeated the successful response.
+/// However, if the final attempt's error, `last`, is a non-retryable conflict (409), it is returned unchanged. Such a
+/// conflict proves that no attempt succeeded, because the server answers a retry of a successful request with the
+/// original response.
 fn of_all_attempts(last: Error, unclear: Option<Error>) -> Error {
     let Some(unclear) = unclear else { return last };
     let Error::Problem(mut problem) = last else { return unclear };

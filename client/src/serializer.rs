@@ -36,7 +36,8 @@ pub trait Serializer<T: ?Sized> {
 
 /// Converts bytes into a `T`.
 pub trait Deserializer<T> {
-    /// Converts `bytes`, which can be anything. `encoding` is the writer's hint, `Unknown` for keys.
+    /// Deserializes a record's key or value. `encoding` is the format that the record's producer declared, and is
+    /// always `Unknown` for keys. It is only a hint, so an implementation must be prepared for arbitrary `bytes`.
     ///
     /// # Errors
     /// [`Error::Input`] if the bytes cannot be converted.

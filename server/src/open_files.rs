@@ -33,8 +33,9 @@ pub(crate) fn raise() -> Option<u64> {
 /// Lowers `limits` so that the node needs at most `open_files` file descriptors.
 ///
 /// Some descriptors are reserved for the node itself. Of the others, up to a sixteenth is for files that responses read
-/// from, and another sixteenth for webhook connections. Client connections and partitions get half of the rest each. If
-/// the limit for one of the two is less than its half, the other can use the difference.
+/// from, and up to another sixteenth for webhook connections. The rest is split equally between client connections and
+/// partitions. If the configured limit on connections is less than their half, partitions can use the difference, and
+/// vice versa.
 pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {

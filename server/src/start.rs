@@ -21,7 +21,7 @@ pub enum StartError {
     /// The metrics recorder could not be installed.
     #[error("cannot record metrics: {0}")]
     Metrics(#[from] metrics_exporter_prometheus::BuildError),
-    /// The system returned no random bytes, which ids need.
+    /// The operating system could not supply the random bytes that are needed to generate ids.
     #[error("cannot get random bytes: {0}")]
     Random(getrandom::Error),
     /// The data directory, or something in it, could not be opened.
@@ -42,13 +42,13 @@ pub enum StartError {
     /// The process id could not be written.
     #[error("cannot write pid.file: {0}")]
     PidFile(io::Error),
-    /// The file of the first API key could not be read or written.
+    /// The file `admin.token`, which holds the administrator's generated API key, could not be read or written.
     #[error("cannot store the first API key in admin.token: {0}")]
     FirstKey(io::Error),
     /// Authentication is required, but the cluster cannot store users and API keys yet, for this reason.
     #[error(
-        "clients need credentials, but the cluster cannot store accounts yet: {0}. Until then, start the node as \
-         before, without authentication (see auth.required and insecure.listen)"
+        "clients need credentials, but the cluster cannot store accounts yet: {0}. Until the cluster can store \
+         accounts, start the node without authentication (see auth.required and insecure.listen)"
     )]
     NoAccounts(String),
     /// The broker could not be started.

@@ -36,7 +36,9 @@ pub enum Error {
         reason: String,
     },
     /// The leader's batches do not continue the follower's log. Nothing was written; the log must be truncated first.
-    #[error("cannot replicate, because the leader's batches do not follow the log's end: {reason}")]
+    #[error(
+        "cannot replicate, because the leader's batches do not continue from the end of this replica's log: {reason}"
+    )]
     OutOfSequence {
         /// A description of how the batches' offsets or epochs differ from the expected ones.
         reason: String,

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use tidegate_types::{LeaderEpoch, Offset, RecordBatch, StoredBatch, StoredBatches};
 
-/// The position of a batch's CRC, and the first byte that it covers.
+/// `CRC_AT` is the position of the CRC field in a batch. `CRC_START` is the position of the first byte that the CRC
+/// covers.
 const CRC_AT: usize = 17;
 const CRC_START: usize = 21;
 
@@ -38,7 +39,8 @@ fn reads(batch: &StoredBatch) -> bool {
     is_intact
 }
 
-/// Validates the batch as a produce does. With its new offsets, it must be valid again.
+/// Returns whether the batch passes the validation of a produce request. If it does, also assigns offsets to the batch
+/// and asserts that it is still valid.
 fn validates(batch: &StoredBatch) -> bool {
     let Ok(walked) = RecordBatch::validate(batch, true, |_| Ok(())) else {
         return false;

@@ -15,7 +15,8 @@ use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType};
 pub struct ClusterConfigDefinition {
     /// Kafka's name for the config, or a name in the same style if Kafka has no such config.
     pub name: &'static str,
-    /// The topic config for which this is the default. `None` for a config of the cluster itself.
+    /// The name of the topic config whose default value this cluster config sets; `None` if this config applies to the
+    /// cluster itself.
     pub topic_config: Option<&'static str>,
 }
 

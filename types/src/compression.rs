@@ -25,7 +25,7 @@ pub enum CompressionError {
     /// The decompressed data is larger than the limit.
     #[error("the compressed data is too large: it decompresses to more than {limit} bytes")]
     TooLarge {
-        /// The maximum decompressed size that was exceeded, in bytes.
+        /// The limit on the decompressed size, in bytes.
         limit: usize,
     },
     /// The data is not valid for its codec.

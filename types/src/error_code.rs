@@ -204,7 +204,9 @@ error_codes! {
     /// The group has no such member: the member has left, or its session has timed out.
     UnknownMember = "unknown-member", "Unknown member", retryable: false, side_effects: None,
         advice: "Join the group again with `PUT`, and continue with the cursor from the response.";
-    /// Another client has joined the group under this member's name, or the request is out of date.
+    /// The request's member epoch or generation is not the member's current one, because another client has joined the
+    /// group under this member's name, or because the request is out of date. This error can also mean that the group
+    /// is rebalancing and the member must join again.
     FencedMemberEpoch = "fenced-member-epoch", "Fenced member epoch", retryable: false, side_effects: None,
         advice: "Stop if another client uses the name. Otherwise join the group again with `PUT`, and continue with the cursor from the response.";
     /// The client cannot join the group, because the group's members use a different partition assignor.
@@ -231,8 +233,8 @@ error_codes! {
     /// Queues and consumer groups share one namespace, so a queue cannot have a group's name, nor a group a queue's.
     NameInUse = "name-in-use", "Name in use", retryable: false, side_effects: None,
         advice: "Choose another name, or delete the queue or the group that has it.";
-    /// A queue's state is exported or imported in several parts, and the queue's coordinator no longer knows the
-    /// transfer that this part belongs to, for example after a failover.
+    /// The request is for one part of a multi-part export or import of a queue's state, but the queue's coordinator no
+    /// longer knows that export or import, for example after a failover.
     SnapshotInterrupted = "snapshot-interrupted", "Snapshot interrupted", retryable: false, side_effects: None,
         advice: "Start again with part 0.";
     /// The receipt, which identifies one delivery of a queue's record, was modified, or was issued by another queue or

@@ -144,8 +144,10 @@ impl TransactionalId {
 }
 
 impl GroupId {
-    /// The partition of `__consumer_offsets` that has the group, if the topic has `partitions` partitions. As in Kafka:
-    /// the absolute value of Java's `String.hashCode`, modulo the number of partitions.
+    /// The partition of `__consumer_offsets` that stores the group, if that topic has `partitions` partitions.
+    ///
+    /// As in Kafka, this is the absolute value of Java's `String.hashCode` of the group's name, modulo the number of
+    /// partitions.
     pub fn partition(&self, partitions: u32) -> u32 {
         let hash = self.0.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
         // Kafka uses 0 for `i32::MIN`, whose absolute value overflows.

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::limits;
 
 /// Topic names that clients cannot use. Most belong to Tidegate's or Kafka's internal topics; `__checksum` names the
-/// checksum entry in checkpoint files. Never add a name, because a client may already have a topic with that name.
+/// checksum entry in checkpoint files. Never add a name to this list, because an existing cluster may already have a
+/// client's topic with that name.
 const RESERVED: [&str; 8] = [
     "__audit",
     "__checksum",
@@ -34,7 +35,7 @@ pub enum NameError {
     #[error("'.' and '..' are not valid names for a topic")]
     Dots,
     /// A character that is not allowed.
-    #[error("the character {0:?} is not allowed: only ASCII letters, digits, '.', '_' and '-'")]
+    #[error("the character {0:?} is not allowed: use only ASCII letters, digits, '.', '_' and '-'")]
     Character(char),
 }
 

@@ -26,16 +26,20 @@ pub const CHECK_BITS: u32 = 20;
 /// exactly.
 pub const NUMBERS_MAX: i64 = (1 << (53 - CHECK_BITS)) - 1;
 
-/// Extracts the serial number, which starts at 1, from a producer id that the controller assigned. Returns 0 or less if
-/// the id was not assigned.
+/// Extracts the serial number from a producer id that the controller assigned.
+///
+/// Serial numbers start at 1, so a result of 0 or less means that the controller did not assign the id. A positive
+/// result does not prove that it did.
 pub const fn number_of(id: i64) -> i64 {
     id >> CHECK_BITS
 }
 
 /// The largest producer epoch that a batch header can hold. After it, a producer needs a new id.
 pub const EPOCH_MAX: i16 = i16::MAX;
-/// The first epoch that the cluster assigns when a producer identifies itself by name. Such a producer may instead
-/// choose its own epochs. Those must be below this value, so they never collide with assigned ones.
+/// The first epoch that the cluster assigns to a producer that identifies itself by name.
+///
+/// Such a producer may also choose its epochs itself. Epochs that it chooses must be below this value, so that they
+/// never collide with epochs that the cluster assigns.
 pub const FIRST_ASSIGNED_EPOCH: i64 = 1 << 15;
 
 /// Converts the 64-bit epoch of a named producer to the 16-bit epoch in batch headers. The result wraps around every

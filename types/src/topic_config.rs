@@ -239,8 +239,10 @@ pub fn definition(name: &str) -> Option<&'static ConfigDefinition> {
     DEFINITIONS.iter().find(|d| d.name == name)
 }
 
-/// Whether setting the topic config `name` has an effect in this version. An unknown name is assumed to have one,
-/// because the caller may be a client that is older than the node.
+/// Whether setting the topic config `name` has an effect in this version.
+///
+/// Returns true for an unknown name, because the caller may be a client that is older than the node and does not know
+/// all of the node's configs.
 pub fn acts(name: &str) -> bool {
     definition(name).is_none_or(|definition| definition.effect != ConfigEffect::None)
 }

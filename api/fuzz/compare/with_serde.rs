@@ -12,7 +12,8 @@ use serde_json::value::RawValue;
 
 use crate::DEPTH_MAX;
 
-/// `serde` does not borrow a `Cow` that is directly in an `Option`.
+/// A string that borrows from the JSON input where possible. The wrapper is needed because `serde` always copies the
+/// text when it deserializes a plain `Option<Cow<str>>`.
 #[derive(Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
@@ -40,7 +41,8 @@ struct Record<'a> {
     partition: Option<u32>,
 }
 
-/// A placeholder for a record that was already processed. It is zero-sized, so a list of them allocates nothing.
+/// Deserializing this type parses one record and then discards it. The type is zero-sized, so a `Vec<Pushed>` allocates
+/// nothing.
 struct Pushed;
 
 impl<'de> Deserialize<'de> for Pushed {
@@ -58,7 +60,8 @@ struct Envelope {
     records: Vec<Pushed>,
 }
 
-/// A cheap nesting check that lets most values skip the exact check. `RawValue` itself has no limit on nesting.
+/// Returns true if `json` is too short, or has too few opening brackets, to be nested deeper than `DEPTH_MAX`. False
+/// does not prove that it is nested too deeply. A check is needed because `RawValue` does not limit nesting.
 fn is_shallow(json: &str) -> bool {
     let count = |bracket| memchr::memchr_iter(bracket, json.as_bytes()).count();
     json.len() <= 2 * DEPTH_MAX || count(b'[') + count(b'{') <= DEPTH_MAX

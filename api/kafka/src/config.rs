@@ -18,11 +18,11 @@ pub type Dispatch = for<'c> fn(&'c Context, &Request) -> Result<BoxFuture<'c, Re
 /// The settings and node services that the Kafka listener needs.
 #[derive(Debug)]
 pub struct KafkaConfig {
-    /// The handlers of all requests but Produce, Fetch and the login.
+    /// The function that handles all requests except `Produce`, `Fetch` and the login requests.
     pub dispatch: Dispatch,
     /// The handle that runs the requests of a client that has not logged in, if the node requires no credentials.
     pub gateway: Gateway,
-    /// Whether a client has to log in, or have a certificate.
+    /// Whether clients must authenticate, either by a SASL login or with a client certificate.
     pub requires_credentials: bool,
     /// The identity providers whose tokens are accepted.
     pub issuers: Option<Arc<Issuers>>,

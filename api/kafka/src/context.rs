@@ -27,7 +27,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Closes the connection instead of sending the next response.
+    /// Marks the connection to be closed, so that the node disconnects the client instead of sending the next response.
     pub fn close(&self, reason: &str) {
         self.closing.get_or_init(|| reason.to_owned());
     }

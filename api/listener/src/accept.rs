@@ -28,7 +28,8 @@ const BACKLOG: u32 = 4_096;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 /// Interval between TCP keep-alive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-/// A connection is closed after this many unanswered keep-alive probes, which is two minutes after its last byte.
+/// A connection is closed after this many unanswered TCP keep-alive probes. An unreachable client is thus disconnected
+/// two minutes after its last byte arrived.
 const KEEPALIVE_PROBES: u32 = 4;
 /// How long to pause accepting connections when the process runs out of file handles. The pause ends early if a
 /// connection closes.
@@ -86,7 +87,7 @@ pub struct ListenerConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ShutdownStage {
     Serving,
-    /// Idle connections close. Others finish their work first.
+    /// Idle connections close at once, and busy connections close after finishing their work.
     Finishing,
     /// All connections close at once.
     Aborting,

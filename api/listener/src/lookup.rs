@@ -12,7 +12,7 @@ use tidegate_cluster::{Limit, Permits};
 use tidegate_model::tasks::run_blocking;
 use tokio::time::Instant;
 
-/// How long a DNS lookup waits to start while too many others are running.
+/// If too many DNS lookups are running, a new lookup waits at most this long for its turn, and then fails.
 const LOOKUP_WAIT: Duration = Duration::from_secs(10);
 
 /// Resolves `host:port`. `lookups` limits the number of concurrent DNS lookups.

@@ -53,7 +53,8 @@ pub(crate) async fn redeem(state: &ApiState, client: &Client, ticket: &str, path
     Ok(caller)
 }
 
-/// Decodes a token that is given as base64url, which is Kubernetes' convention for subprotocols.
+/// Decodes a token that the client has encoded as base64url, which is Kubernetes' convention for passing a token in a
+/// WebSocket subprotocol. Returns `None` if `text` is an unencoded token or cannot be decoded.
 fn decode_token(text: &str) -> Option<String> {
     if text.starts_with("tg_") || text.contains('.') {
         return None;

@@ -90,7 +90,8 @@ pub(crate) fn take_ticket(request: &mut Request) -> Option<String> {
     Some(ticket)
 }
 
-/// Whether the query has a parameter that other APIs use to pass tokens.
+/// Whether the URL's query string has a parameter, such as `access_token` or `api_key`, in which other products' APIs
+/// accept a credential.
 pub(crate) fn has_token_parameter(uri: &Uri) -> bool {
     let mut names = uri.query().unwrap_or_default().split('&').filter_map(|pair| Some(pair.split_once('=')?.0));
     names.any(|name| matches!(name, "token" | "access_token" | "api_key" | "apikey" | "jwt"))

@@ -63,8 +63,8 @@ const H2_SEND_BUFFER_BYTES: usize = 512 << 10;
 const H2_PING_INTERVAL: Duration = Duration::from_secs(30);
 const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How much larger hyper's buffer for an HTTP/1.1 connection is than the size limit for request headers. The buffer is
-/// kept small because, with hyper's default of 400 KiB, ten thousand connections could use 4 GB.
+/// The maximum size of hyper's buffer for an HTTP/1.1 connection is the size limit for request headers plus this many
+/// bytes. The buffer is kept small because, with hyper's default of 400 KiB, ten thousand connections could use 4 GB.
 const BUFFER_BYTES_MORE: usize = 8 << 10;
 
 /// The maximum number of headers in an HTTP/1.1 request: enough for record headers plus the usual HTTP headers. Hyper

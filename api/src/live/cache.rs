@@ -48,8 +48,8 @@ struct SlotUsage {
     bytes: usize,
 }
 
-/// One partition's cached ranges of encoded records, for one format and filter. They are freed when their last reader
-/// is dropped.
+/// One partition's cached ranges of encoded records, for one format and filter. The cached ranges are freed when the
+/// last reader that uses this `Source` is dropped.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) log: LogHandle,

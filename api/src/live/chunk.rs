@@ -89,8 +89,8 @@ pub(super) struct Run {
 }
 
 impl Chunk {
-    /// Encodes the records of `batches` in `offsets`. The chunk ends earlier if it is full, or before a record that
-    /// cannot be read.
+    /// Builds a chunk by encoding those records of `batches` whose offsets are in the range `offsets`. The chunk ends
+    /// before the end of that range if it becomes full, or if the next record cannot be read.
     ///
     /// # Errors
     /// As [`DecompressError::into_problem`], if the very first record cannot be read.

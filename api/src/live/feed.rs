@@ -144,7 +144,8 @@ impl Feed {
         Ok(self.memory.grow(bytes.saturating_sub(self.memory.amount()))?)
     }
 
-    /// Moves the subscription to another position in the same partitions. `to.offsets` moves only the listed ones.
+    /// Moves the subscription to another position in the same partitions. If `to.offsets` is set, only the partitions
+    /// that it lists are moved.
     ///
     /// # Errors
     /// As [`LiveStart::resolve`]; 422 for a member of a group. After an error, the subscription is unchanged.

@@ -28,7 +28,8 @@ pub(super) struct PartitionReader {
 }
 
 impl PartitionReader {
-    /// Creates a subscription's read state for one partition. The partition is marked as already queued for reading.
+    /// Creates a subscription's read state for one partition. `is_queued` starts as true, meaning that the partition is
+    /// in the reader's queue of partitions to read.
     pub(super) fn new(source: Arc<Source>, start: LogStart) -> Result<Self, Error> {
         let LogStart { log, next, tombstone_horizon, rewound_from, awaited } = start;
         let is_target_final = log.known_end().is_some();
@@ -44,7 +45,8 @@ impl PartitionReader {
         self.awaited.or(self.rewound_from).unwrap_or_else(current)
     }
 
-    /// Returns the start position from which a new reader can take over.
+    /// Returns the current position in this partition as a `LogStart`, so that a new reader can continue where this
+    /// reader stopped.
     pub(super) fn restart(&self) -> LogStart {
         let Self { next, tombstone_horizon, rewound_from, awaited, .. } = *self;
         LogStart { log: self.source.log.clone(), next, tombstone_horizon, rewound_from, awaited }

@@ -157,7 +157,8 @@ impl Reader {
         self.parts.iter().map(PartitionReader::position)
     }
 
-    /// Returns the start position from which a new reader can take over a partition.
+    /// Returns the current position in one partition as a `LogStart`, so that a new reader can continue where this
+    /// reader stopped.
     pub(super) fn restart(&self, part: usize) -> LogStart {
         self.parts[part].restart()
     }

@@ -149,8 +149,8 @@ pub struct GapFrame {
     pub(crate) cursor: String,
 }
 
-/// Tells the client that the next record is larger than its flow control credit has ever been. Delivery waits until the
-/// client grants more bytes with a `credit` frame.
+/// Tells the client that the next record is larger than the highest flow control credit that the subscription has had
+/// so far. Delivery waits until the client grants more bytes with a `credit` frame.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "credit_needed")]
 pub struct CreditNeededFrame {
@@ -272,7 +272,8 @@ pub struct ReconnectFrame {
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "token_expiring")]
 pub struct TokenExpiringFrame {
-    /// The time until the credential expires, in ms. This is normally one minute. If the credential had less than two
-    /// minutes left when the client presented it, it is half of that time.
+    /// The time until the credential expires, in ms. The node normally sends this frame one minute before expiry. If
+    /// the credential had less than two minutes left when the client presented it, the frame is sent when half of that
+    /// time has passed.
     pub(crate) in_ms: u32,
 }

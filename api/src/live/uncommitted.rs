@@ -26,8 +26,8 @@ pub(crate) struct Uncommitted {
 
 impl Uncommitted {
     /// Whether a transaction that starts consuming at `from` would skip records that an earlier, uncommitted
-    /// transaction consumed. Always false if `step_of` is that earlier transaction, because the request is then part of
-    /// the same transaction.
+    /// transaction consumed. `step_of` is the multi-request transaction that the request belongs to, if any. If it is
+    /// that earlier transaction, the result is false, because the request only continues that transaction.
     pub(crate) fn is_skipped(&self, from: &GroupCursor, step_of: Option<TransactionId>) -> bool {
         let continues = step_of.is_some() && step_of == self.transaction;
         !continues && self.span.as_ref().is_some_and(|span| !span.from.covers(from))

@@ -150,7 +150,8 @@ impl AccessControl {
         Ok(())
     }
 
-    /// Replaces the address of a trusted proxy by its client's address, for the checks and for the handler.
+    /// If the request came through a trusted proxy, replaces the proxy's IP address with the client address that the
+    /// proxy forwarded. Both the access checks and the request's handler then see the client's address.
     ///
     /// # Errors
     /// 400 `malformed-header`.
@@ -269,8 +270,9 @@ struct Head<'r> {
     headers: &'r HeaderMap,
 }
 
-/// Adds a `Basic` challenge for tools that wait for one. Browsers do not get it, because they would show a dialog and
-/// then attach the password to requests from any page.
+/// Adds a `WWW-Authenticate: Basic` challenge to a 401 error, because some HTTP tools send a password only after such a
+/// challenge. Browsers do not get the challenge, because they would show a dialog and then attach the password to
+/// requests from any page.
 fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
     let is_browser = headers.contains_key("sec-fetch-mode")
         || headers.get(USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"));

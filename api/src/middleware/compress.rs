@@ -92,8 +92,8 @@ fn weaken_etag(headers: &mut HeaderMap) {
     }
 }
 
-/// Compresses a body on another thread. Returns `None` if no thread is free, because a busy node serves its clients
-/// better by sending the plain body.
+/// Compresses a body. A body larger than `INLINE_BYTES_MAX` is compressed on another thread. Returns `None` if no
+/// thread is free for such a body, because a busy node serves its clients better by sending the body uncompressed.
 async fn compress_on_thread(coding: ContentCoding, plain: Bytes, threads: Option<&Limit>) -> Option<Vec<u8>> {
     if plain.len() <= INLINE_BYTES_MAX {
         return compress(coding, &plain);

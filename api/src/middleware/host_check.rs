@@ -106,9 +106,9 @@ impl HostAndOriginCheck {
         }
     }
 
-    /// Whether a request comes from one of this node's pages, or not from a web page at all. When a page embeds or
-    /// links a URL, browsers send no `Origin`, so `Sec-Fetch-Site` is used instead. A node with TLS never treats an
-    /// `http://` page as its own, because anyone on the network can forge such a page.
+    /// Whether a request was sent either by a web page that this node served, or by a client that is not a web page.
+    /// When a page embeds or links a URL, browsers send no `Origin`, so `Sec-Fetch-Site` is used instead. A node with
+    /// TLS never treats an `http://` page as its own, because anyone on the network can forge such a page.
     pub(super) fn is_from_own_page(&self, uri: &Uri, headers: &HeaderMap, is_tls: bool) -> bool {
         let mut origins = headers.get_all(ORIGIN).iter();
         let Some(origin) = origins.next() else {

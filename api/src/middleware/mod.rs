@@ -82,7 +82,8 @@ impl MiddlewareLayer {
     }
 
     /// Runs `handle` inside the middleware. `template` is the path of the request's route, such as
-    /// `/v1/topics/{topic}`. `handle` receives the authenticated caller's gateway, if any.
+    /// `/v1/topics/{topic}`. `handle` receives the request and, if there is an authenticated caller, the `Gateway`
+    /// through which that caller's operations reach the cluster.
     pub(crate) fn around<H, F>(
         &self,
         request: Request,

@@ -20,8 +20,8 @@ const STATUSES: [u16; 28] = [
     500, 501, 503, 504, 101,
 ];
 
-/// Statuses that alerts use. Their series exist from the start, because Prometheus sees no increase in a series that
-/// begins at 1.
+/// The HTTP statuses on which alerts are based. Their metric series are exported as 0 from the start, because
+/// Prometheus would miss the first failure if a series first appeared with the value 1.
 const FAILURES: [u16; 3] = [500, 503, 504];
 
 /// The metrics of all operations.

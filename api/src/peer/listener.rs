@@ -30,7 +30,7 @@ use super::handshake::{
 };
 use crate::connection::{SendfileQueue, sendfile_socket, tls_required};
 
-/// The maximum number of open connections. A node needs about five to each other node.
+/// The maximum number of open connections from other nodes. Each other node needs about five.
 const CONNECTIONS_MAX: usize = 1_024;
 /// The maximum number of concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 100_000;

@@ -41,9 +41,9 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 const CONNECTING_MAX: usize = 8;
 /// The maximum number of concurrent DNS lookups for one address.
 const LOOKUPS_MAX: usize = 2;
-/// The timeout for connecting to a node in order to forward a client's request. The timeout is shorter than the time
-/// needed to fence an unresponsive node. The request therefore fails at a point where it is certain that it was not
-/// sent.
+/// The timeout for connecting to a node in order to forward a client's request. It is shorter than the time needed to
+/// fence an unresponsive node. If the node does not accept the connection, the request therefore fails with this
+/// timeout before the node is fenced, and the caller knows that the request was never sent and can be retried.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
@@ -366,8 +366,9 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
     })
 }
 
-/// Classifies an error from a failed handshake. With TLS 1.3, a node learns that its certificate was rejected only when
-/// it reads the first response.
+/// Classifies an error from a failed handshake: a TLS error means that the connection was rejected, and any other error
+/// that no connection was made. A TLS error can also occur while reading the first response, because with TLS 1.3 a
+/// node learns only then that its certificate was rejected.
 fn not_connected(error: &(dyn Error + 'static)) -> Failed {
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
     match causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()) {

@@ -181,7 +181,8 @@ pub(crate) fn frame_identity(
     }
 }
 
-/// Parses `Producer-Id`, `Producer-Epoch` and `Producer-Seq`. Errors refer to the header `name`, which must be present.
+/// Parses `Producer-Id`, `Producer-Epoch` and `Producer-Seq`. `name` must be one of these headers that the request
+/// contains. If `target` does not allow these headers, the error reports `name` as the offending header.
 fn read_sequence(headers: &HeaderMap, target: RequestTarget, name: &HeaderName) -> Result<RequestIdentity, ApiError> {
     match target {
         RequestTarget::Topic => {

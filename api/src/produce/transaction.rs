@@ -56,7 +56,8 @@ impl ReadStep {
     /// a retry can be compared with earlier attempts.
     ///
     /// # Errors
-    /// The group is invalid, there are too many parts, or the cluster does not support transactions.
+    /// The consumer group is invalid, the `produce` list has too many entries, or the cluster does not support
+    /// transactions.
     pub(crate) fn new(
         gateway: &Gateway,
         request: WriteStep,
@@ -172,9 +173,10 @@ pub(crate) fn committed(done: &CommittedTransaction) -> TransactionCommitted {
     }
 }
 
-/// Whether an abort request must be audited, because the caller aborted the transaction as an administrator. The
-/// caller's permission is checked too, because the transaction's owner gets the same `reason` when aborting a
-/// transaction that an administrator has already aborted.
+/// Whether an abort request must be audited, which is the case if the caller aborted the transaction as an
+/// administrator. `reason` alone cannot show this: if an administrator has already aborted the transaction, a later
+/// abort by the transaction's owner returns the same `reason`. The caller must therefore also have the `Alter`
+/// permission on the cluster.
 pub(crate) fn is_audited_abort(caller: &Gateway, reason: AbortReason) -> bool {
     reason == AbortReason::Administrator && caller.authorize(Operation::Alter, Resource::CLUSTER).is_ok()
 }

@@ -30,9 +30,9 @@ pub(super) enum Denied {
     Never,
     #[error("its address is not public, and the cluster config push.allowed.networks does not list it")]
     Private,
-    #[error("its address is public, so it needs https")]
+    #[error("its address is public, so the URL must use https")]
     NeedsTls,
-    #[error("its address is a listener of the cluster itself, to which a queue may not push")]
+    #[error("its address is that of a listener of the cluster, and a queue may not push to its own cluster")]
     OwnListener,
 }
 

@@ -28,8 +28,9 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct Connections {
     of_owner: Limit,
-    /// The limit on this queue's webhook connections. It is only a part of the limit for the queue's owner, so that one
-    /// hanging endpoint cannot take the connections of the user's other queues.
+    /// The limit on this queue's webhook connections. The queue may use only a share of the connections allowed to the
+    /// user who owns it, so that one unresponsive endpoint cannot take the connections that the user's other queues
+    /// need.
     sub_limit: Limit,
     /// The idle connections with the time each became idle, oldest first.
     idle: Vec<(Connection, Instant)>,
@@ -60,8 +61,8 @@ impl Connections {
         })
     }
 
-    /// Returns a webhook connection to the idle pool. If this queue is over its connection limit or another queue is
-    /// waiting for a connection, the connection is closed instead, unless it has not sent a request yet.
+    /// Returns a webhook connection to the idle pool. A connection that has already sent a request is closed instead if
+    /// this queue is over its connection limit or another queue is waiting for a connection.
     pub(super) fn put_back(&mut self, connection: Connection, now: Instant) {
         if connection.client.is_none() || !self.is_contended() {
             self.idle.push((connection, now));

@@ -82,7 +82,7 @@ impl AddressGuard {
     /// Resolves the push URL's host, and returns the addresses that pushes are allowed to reach.
     ///
     /// # Errors
-    /// [`Denied`] if there is none, or why the name was not resolved.
+    /// [`Denied`] if none of the host's addresses is allowed, or the reason why a DNS lookup failed.
     pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Box<dyn Error + Send + Sync>> {
         let mut own = Vec::new();
         for host in &self.listeners {

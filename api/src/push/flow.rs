@@ -124,7 +124,9 @@ impl FlowControl {
         self.probe_pause.map(|_| PROBE_CHOICE_MAX.min(self.waiting.len() + 1))
     }
 
-    /// When pushing this record last failed. The circuit breaker's next trial request uses the longest-waiting record.
+    /// The time of the last failed attempt to push this record; `None` if no failure is recorded. For its next trial
+    /// request, the circuit breaker prefers a record without a recorded failure, and otherwise the record that failed
+    /// longest ago.
     pub(super) fn waits_since(&self, id: &str) -> Option<Instant> {
         self.waiting.get(id).map(|waited| waited.since)
     }

@@ -150,8 +150,10 @@ impl Pusher {
         self.quota.allows(self.runner.charge(Direction::Out, 0), now)
     }
 
-    /// Fetches records from the queue for up to `room` webhook requests. If a request can carry several records, each
-    /// request gets its own lease.
+    /// Fetches records from the queue for the next webhook requests. `room` is the number of requests that may start
+    /// now; returns `None` if it is 0. If a request can carry several records, only the records for one request are
+    /// fetched at a time. Otherwise, up to `room` records are fetched. While the circuit breaker is open, the
+    /// candidates for its trial request are fetched instead.
     fn receive(&self, room: u32) -> Option<BoxFuture<'static, Result<Received, Error>>> {
         let is_batched = self.push.max_records > 1;
         let mut request = ReceiveRequest {

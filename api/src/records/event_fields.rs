@@ -88,7 +88,8 @@ impl EventFields {
         [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map_or(&b""[..], |pointer| pointer.text.as_bytes()))
     }
 
-    /// Parses one value. The inner error means that a selected field is not a valid key or timestamp.
+    /// Parses one JSON value into a record. The outer error means that the JSON cannot be parsed. The inner error means
+    /// that the field selected as the record's key or timestamp is not valid for that purpose.
     pub(crate) fn read<'a>(&self, scanner: &mut Scanner<'a>) -> Result<Result<Event<'a>, RecordError>, ScanError> {
         let mut found = Found::default();
         let steps = [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map(|pointer| &pointer.steps[..]));

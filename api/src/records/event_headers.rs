@@ -18,7 +18,8 @@ pub(crate) const RECORD_PREFIX: &str = "ce_";
 const DATA_CONTENT_TYPE: &str = "datacontenttype";
 /// Characters that are percent-encoded, in addition to non-ASCII characters and leading or trailing spaces.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'%');
-/// The limits on CloudEvent headers in a response. Many clients and proxies reject over 16 KiB or 100 headers.
+/// The limits on the total size and the number of CloudEvent headers in a response. Many clients and proxies reject a
+/// response that has more than 16 KiB of headers or more than 100 headers.
 const RESPONSE_BYTES_MAX: usize = 12 << 10;
 const RESPONSE_HEADERS_MAX: usize = 64;
 

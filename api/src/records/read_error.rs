@@ -85,7 +85,8 @@ impl UnknownFields {
         self.skipped.as_ref().map_or(0, Vec::len)
     }
 
-    /// Prefixes `parent` to the JSON pointers of the skipped fields, starting at index `from`.
+    /// Prefixes `parent` to the JSON pointers in the list of skipped unknown fields. The first `from` pointers in the
+    /// list are left unchanged.
     pub(crate) fn within(&mut self, from: usize, parent: std::fmt::Arguments<'_>) {
         for pointer in self.skipped.iter_mut().flatten().skip(from) {
             *pointer = format!("{parent}{pointer}");

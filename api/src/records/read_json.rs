@@ -30,8 +30,8 @@ pub(crate) const FIELDS: &[&str] = &[
 const HEADER_FIELDS: &[&str] = &["name", "value", "base64"];
 const ENVELOPE_FIELDS: &[&str] = &["records"];
 
-/// A hard limit on a record's headers during parsing, before the configured limit is checked. It is needed because
-/// headers take more space in memory than in the body.
+/// The maximum number of headers that are parsed for one record. The configured limit on headers is checked only after
+/// parsing, so this fixed limit is needed to bound memory use: parsed headers take more space than their JSON text.
 const HEADERS_READ_MAX: usize = 10_000;
 const STRING_EXPECTED: &str = "a string is expected here";
 const MILLIS_EXPECTED: &str = "a whole number of milliseconds is expected here";

@@ -107,7 +107,8 @@ fn read_key<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<Cow<'a,
 /// A record value's encoding and bytes. The bytes are `None` for a tombstone.
 type EncodedValue<'a> = (Encoding, Option<Cow<'a, [u8]>>);
 
-/// Parses a value. Binary values are stored without an encoding, like values from Kafka clients.
+/// Parses a value. A binary value is decoded from base64 and stored without a note of its format, like a value from a
+/// Kafka client.
 fn read_value<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<EncodedValue<'a>, ScanError> {
     match form {
         EmbeddedForm::Binary => Ok((Encoding::Unknown, Some(Cow::Owned(scanner.base64()?)))),

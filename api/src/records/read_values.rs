@@ -72,7 +72,9 @@ impl<'a> JsonValues<'a> {
         Ok(Some((start, event)))
     }
 
-    /// Moves to the next value. Returns false if an array begins or ends here, or if the body ends.
+    /// Moves to the next JSON value that becomes a record, and returns true if the scanner is now at such a value.
+    /// Returns false at the end of the body, and after consuming the `[` or `]` of a top-level array that is split into
+    /// records.
     fn find_value(&mut self) -> Result<bool, ScanError> {
         if let Some(is_first) = self.array {
             let has_next = self.scanner.next_element(is_first)?;

@@ -14,7 +14,8 @@ use super::json_text::{put_base64, put_integer, put_string};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ValueShape {
-    /// As each value was produced. For values from Kafka clients, the topic's `value.encoding` decides.
+    /// Each value is returned in the form in which it was produced. For values from Kafka clients, the topic's
+    /// `value.encoding` determines the form.
     #[default]
     Auto,
     /// In the field `value` if the record's value is valid JSON, otherwise in `text` or `base64`.
@@ -41,7 +42,8 @@ const OMITTED_KEY_BYTES_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct RecordWriter {
     format: ValueFormat,
-    /// The topic's `value.encoding`: how to interpret values stored without an encoding, such as JSON or text.
+    /// The topic's `value.encoding`: the encoding (such as JSON or text) to assume for values that were stored without
+    /// one.
     encoding: Encoding,
     /// The JSON text that every record of this partition starts with, up to the value of `offset`.
     prefix: Vec<u8>,

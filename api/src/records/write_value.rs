@@ -138,8 +138,9 @@ pub(crate) struct FoundRecord {
 }
 
 impl FoundRecord {
-    /// If the value was stored without an encoding, assumes the topic's `value.encoding`, such as JSON. A value that is
-    /// not valid in that encoding is left as it is.
+    /// If the value was stored without an encoding, gives it the topic's `value.encoding`, provided that this is JSON
+    /// or text. A value that should be JSON but is only valid UTF-8 is treated as text. A value that is not valid UTF-8
+    /// stays without an encoding.
     pub(crate) fn assuming(self, of_topic: Encoding, json_depth: usize) -> Self {
         let text = || std::str::from_utf8(self.value.as_deref()?).ok();
         let encoding = match (self.encoding, of_topic) {

@@ -27,7 +27,8 @@ use crate::state::ApiState;
 
 /// Bytes that are decompressed in one step.
 const DECODE_BYTES: usize = 64 << 10;
-/// After this many decompressed bytes, other tasks of the thread may run.
+/// Each time it has decompressed this many bytes, the task that reads a body yields, so that other tasks can run on its
+/// thread.
 const YIELD_BYTES: usize = 1 << 20;
 /// The minimum rate at which a non-streaming body must arrive, after an initial allowance of one idle timeout. Without
 /// it, a client could keep a request open by trickling bytes.

@@ -131,7 +131,8 @@ pub fn parse_json<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, ApiEr
     parse_json_as(bytes, Handling::Strict).map(|(value, _)| value)
 }
 
-/// Reads one JSON value. `T` needs no `deny_unknown_fields`.
+/// Parses one JSON value. Unknown fields are rejected or ignored according to `handling`. This function detects them
+/// itself, so `T` does not need `#[serde(deny_unknown_fields)]`.
 ///
 /// # Errors
 /// 400 `unknown-field` with `field`, `pointer` and `did_you_mean`; 400 `malformed-body` with `line`, `column` and

@@ -49,7 +49,8 @@ pub struct BodyLines {
     line_bytes_max: usize,
     next_line: u64,
     ended: bool,
-    /// The error of [`BodyLines::read_ahead`]. It is returned after the complete lines before it.
+    /// An error that occurred in [`BodyLines::read_ahead`]. It is reported only after the complete lines that arrived
+    /// before the error have been returned.
     failure: Option<ApiError>,
 }
 
@@ -216,7 +217,7 @@ impl BodyLines {
         self.upload.count(self.buffer.len()).await.map_err(refuse)
     }
 
-    /// Removes the lines `found` and everything up to `end` from the buffer.
+    /// Removes the first `end` bytes from the buffer, and returns the lines at the byte ranges `found` within them.
     fn take(&mut self, found: &[Range<usize>], end: usize) -> Lines {
         let block = self.buffer.split_to(end).freeze();
         if self.buffer.len() <= PAUSED_BYTES_MAX {

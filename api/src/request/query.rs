@@ -18,8 +18,10 @@ use crate::error::ApiError;
 #[derive(Debug, serde::Deserialize)]
 pub struct NoParameters {}
 
-/// The query as a `T`: a struct of numbers, booleans, strings, lists of strings, enums without data, and options of
-/// these. Unknown parameters are refused without `deny_unknown_fields`.
+/// The URL query string, parsed as a `T`.
+///
+/// `T` must be a struct whose fields are numbers, booleans, strings, lists of strings, enums without data, or `Option`s
+/// of these. Unknown parameters are always rejected, so `T` does not need `#[serde(deny_unknown_fields)]`.
 #[derive(Debug, Clone)]
 pub struct Query<T>(pub T);
 

@@ -11,10 +11,12 @@ use tidegate_cluster::{Error, Gateway, Incoming, Limit, LimitKind, Permit, Permi
 
 use crate::state::WaitingBodies;
 
-/// The largest request body that is rejected at once when memory is short. Larger bodies wait for memory instead.
+/// The maximum size of a request body that counts as small. When memory is short, a body that is known to be small is
+/// rejected at once, whereas a larger body waits for memory.
 const SMALL_BODY_BYTES: usize = 2 << 20;
-/// Once the memory limit for small requests is one eighth full, a body of unknown length may take only this much of it.
-/// The cap is needed because the body may turn out to be large, and keeps this memory while it waits for more.
+/// How many bytes a body of unknown length may reserve from the memory for small requests once an eighth of that memory
+/// is in use. The cap is needed because the body may turn out to be large, and would then hold this memory while it
+/// waits for the memory for large bodies.
 pub(super) const SMALL_START_BYTES: usize = 64 << 10;
 /// How long a request body may wait for memory. This is less than the 30 s timeout of many clients, so that they are
 /// still waiting for the response, and learn that nothing was written.

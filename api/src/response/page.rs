@@ -12,8 +12,9 @@ use crate::error::ApiError;
 use crate::records::write_page::{PageLimits, PageSpace, PageWriter};
 use crate::request::IgnoredFields;
 
-/// Builds a JSON response with records from several partitions. `end` receives each partition's next offset, and
-/// returns the fields (at least one) that follow `records`. Partitions that did not fit keep their start offset.
+/// Builds a JSON response with records from several partitions. The callback `end` receives each partition's next
+/// offset, and returns the JSON fields (at least one) to write after `records`. If the response had no room for any of
+/// a partition's records, that partition's next offset is the offset at which the read started.
 ///
 /// # Errors
 /// As [`PageWriter::write_partition`], if no partition has records.

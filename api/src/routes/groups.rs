@@ -31,8 +31,8 @@ use crate::schemas::groups::{
 };
 use crate::state::ApiState;
 
-/// The default `max_wait_ms` of a group member's long poll or heartbeat. Most proxies time out requests after 30
-/// seconds or more.
+/// The default `max_wait_ms` of a group member's long poll or heartbeat. It is below 30 seconds, because most proxies
+/// allow a request at least that long before they time it out.
 const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {

@@ -54,7 +54,8 @@ pub(crate) async fn ask_readiness(state: ApiState) -> Result<impl IntoResponse, 
     Ok([(ALLOW, METHODS), (CACHE_CONTROL, NO_STORE)])
 }
 
-/// Returns the cluster's description if the node is ready, and otherwise the failed check.
+/// Returns the cluster's description if the node is ready. Otherwise returns an error whose `checks` field names the
+/// readiness check that failed.
 fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescription, ApiError> {
     let gateway = state.node().map_err(|error| {
         let check = if error.code() == ErrorCode::Starting { "started" } else { "not-draining" };

@@ -55,8 +55,8 @@ with_ack_fields! {
 #[expect(dead_code, reason = "it is a schema")]
 struct ReceiveKeyHeader {
     /// A unique value for the request, such as a UUID. A retry with the same key returns the same records while their
-    /// lease lasts. Without a key, the records of a lost response are redelivered only after their lease expires, which
-    /// counts as a failure.
+    /// lease lasts. Without a key, if the response is lost, its records are redelivered only after their lease expires,
+    /// and the expiry counts as a failed delivery of each record.
     #[param(rename = "Idempotency-Key", required = false, nullable = false, min_length = 1, max_length = 255)]
     key: Option<String>,
 }

@@ -12,7 +12,8 @@ use crate::request::require_range;
 
 /// The maximum number of offsets in one request.
 const OFFSETS_MAX: usize = 10_000;
-/// The maximum total size of `metadata` in a request. All offsets are written together, so they must fit in one batch.
+/// The maximum total size of the `metadata` of all offsets in a commit request. The limit is needed because the
+/// request's offsets are written together, and so must fit in one record batch.
 const ALL_METADATA_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of one committed offset's metadata, like Kafka's `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4_096;

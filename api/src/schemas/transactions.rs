@@ -90,8 +90,8 @@ pub(crate) struct TransactionPart {
 }
 
 /// The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a record
-/// is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. Retrying a committed
-/// transaction without an idempotency key fails in the same way.
+/// is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. The same error is returned if a
+/// transaction that has already committed is retried without an idempotency key.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"name": "mail", "ack": ["AQAFAGJp3JbXq1xk"]}))]
 pub(crate) struct TransactionQueue {

@@ -13,7 +13,8 @@ use crate::records::schemas::{FetchedHeader, OmittedRecord};
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::require_range;
 
-/// How long a worker waits for queue records by default. Most proxies time out requests after 30 seconds or more.
+/// How long a worker waits for queue records by default. It is below 30 seconds, because most proxies allow a request
+/// at least that long before they time it out.
 const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
 const MAX_BYTES_DEFAULT: usize = 1 << 20;
 /// The maximum length of a receipt, the token that a worker sends to acknowledge a queue record. The response repeats
@@ -248,8 +249,9 @@ impl EchoedReceipts {
     }
 }
 
-/// A record of a queue, with exactly one of `value`, `text`, `base64`, `tombstone` and, on a socket, `omitted`. A dead
-/// letter appears with the topic, partition, offset, timestamp and id of its original.
+/// A record of a queue. It has exactly one of the fields `value`, `text`, `base64`, `tombstone` and `omitted`;
+/// `omitted` occurs only on a WebSocket. A dead letter is shown with the topic, partition, offset, timestamp and id of
+/// the original record that failed.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({
     "topic": "orders", "partition": 3, "offset": 1042, "timestamp": 1_763_709_600_000_i64, "key": "u1", "value": {"total": 10},

@@ -82,7 +82,8 @@ pub(super) struct Merge {
     parts: Vec<PartitionScan>,
     /// The partitions that are not fully searched yet. The one on top is processed next.
     heap: BinaryHeap<HeapEntry>,
-    /// Counts of the records scanned, up to the matches returned so far.
+    /// Counts of the matches returned so far and of the non-matching records that precede them in the direction of the
+    /// search.
     tally: FilterCounts,
 }
 

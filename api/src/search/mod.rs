@@ -33,8 +33,9 @@ use crate::filter::FilterCounts;
 const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The maximum size of a page, not counting its last record.
 const PAGE_BYTES: usize = 4 << 20;
-/// The total bytes that a search reads in one scan of all its partitions. The amount is divided among them, because
-/// every partition must be scanned before the first results can be ordered.
+/// The total number of bytes that a search aims to read when it reads once from each of its partitions. The amount is
+/// divided among the partitions, because every partition must be read before the first results can be ordered. Each
+/// partition's share is kept between 16 KiB and 512 KiB.
 const READ_BYTES: usize = 16 << 20;
 const HITS_MAX: usize = 1 << 18;
 

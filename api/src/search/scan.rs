@@ -107,7 +107,8 @@ impl BatchScanner {
         Ok(true)
     }
 
-    /// Tests a record against the search. Returns `None` if it matches, or else the scan statistics for skipping it.
+    /// Tests a record against the search conditions. Returns `None` if the record matches. Otherwise returns the counts
+    /// to add to the search's statistics for this record: one scanned record, and any error in evaluating the filter.
     fn reject(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<FilterCounts>, DecompressError> {
         let Conditions { filter, from, to, .. } = &self.conditions;
         let mut tally = FilterCounts::default();

@@ -20,8 +20,9 @@ use crate::state::ApiState;
 
 /// The maximum advance warning that a client gets before its credential expires.
 const WARNING_TIME: Duration = Duration::from_secs(60);
-/// The shortest advance warning of a credential's expiry. If there is less time, no warning is sent. This prevents
-/// endless warnings to a client that answers each warning by resending the same token.
+/// The minimum time between an expiry warning and the credential's expiry. If less time would remain, no warning is
+/// sent. Without this minimum, a client that answers each warning by resending the same token would get endless
+/// warnings.
 const WARNING_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct SocketAccess {
@@ -103,8 +104,8 @@ impl SocketAccess {
         Ok(())
     }
 
-    /// Checks that the caller may send frames of type `op`. A token that is restricted by a scope may send only the
-    /// frame types that support scopes.
+    /// Checks that the caller may send frames of type `op`. If the caller's token has a scope (a restriction on what
+    /// the token may access), only the frame types that are explicitly allowed for such tokens pass this check.
     pub(super) fn require_scope_rule(&self, op: &str) -> Result<(), ApiError> {
         let Some(caller) = &self.caller else { return Ok(()) };
         Ok(caller.require_scope_rule(|| ScopeRule::of(Protocol::Socket, op))?)
@@ -134,7 +135,8 @@ impl SocketAccess {
         Ok(true)
     }
 
-    /// Returns the credential's remaining lifetime when the expiry warning is due. It is returned only once.
+    /// Returns the credential's remaining lifetime if it is now time to warn the client about the expiry, and otherwise
+    /// `None`. Each warning is reported by only one call.
     pub(super) fn poll_warning(&mut self, context: &mut Context<'_>) -> Option<Duration> {
         self.warning.take_if(|warning| warning.poll(context).is_ready())?;
         self.caller.as_ref()?.time_left()

@@ -122,7 +122,8 @@ impl FrameQueue {
     /// Checks that the group member `sub` has no transaction frame pending, before an `ack` commits its offsets.
     ///
     /// # Errors
-    /// 409 `transaction-conflict` if an `ack` could commit the records of a transaction that may still fail.
+    /// 409 `transaction-conflict` if such a frame is pending. The `ack` could otherwise commit offsets past the records
+    /// that the transaction consumed, although the transaction may still fail.
     pub(super) fn check_ack(&self, sub: u32) -> Result<(), ApiError> {
         if self.queue.iter().filter_map(|queued| queued.moved.as_ref()).any(|moved| moved.sub == sub) {
             let detail = "cannot commit offsets with ack yet; wait for the member's pending transaction to finish";

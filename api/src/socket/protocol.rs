@@ -79,8 +79,8 @@ impl Flow {
         self.needed = 0;
     }
 
-    /// Blocks delivery until the flow control credit reaches `bytes`. Returns true if the client must be asked for more
-    /// credit, because the client has never granted `bytes` of credit at once.
+    /// Suspends delivery until the subscription has `bytes` of flow control credit. Returns true if the subscription
+    /// has never had that much credit at one time, in which case the client must be asked to grant more.
     pub(super) fn wait_for(&mut self, bytes: u64) -> bool {
         self.needed = bytes;
         bytes > self.peak

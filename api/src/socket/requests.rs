@@ -178,7 +178,8 @@ pub struct HelloFrame {
     /// The largest message that the client accepts, in bytes. A record that does not fit is sent as `omitted`.
     #[schema(nullable = false, minimum = 32_768, maximum = 4_194_304, default = 32_768)]
     pub(super) max_message_bytes: Option<usize>,
-    /// In the binary protocol: the codecs with which batches may stay compressed (`gzip`, `snappy`, `lz4`, `zstd`).
+    /// In the binary protocol: the compression codecs that the client can decode (`gzip`, `snappy`, `lz4`, `zstd`). The
+    /// node may send batches that use one of these codecs without decompressing them.
     #[schema(nullable = false)]
     pub(super) accept: Option<Vec<String>>,
     /// Subscriptions to begin at once.
@@ -260,8 +261,8 @@ with_filter_fields! {
         pub(super) group: String,
         /// The member's name, such as a UUID.
         pub(super) member_id: String,
-        /// The cursor after the last records that a rejoining member processed, over WebSocket or HTTP. Its offsets are
-        /// committed, and the member keeps its partitions.
+        /// For a member that rejoins: the cursor that follows the last records it processed, whether it received them
+        /// over WebSocket or HTTP. The cursor's offsets are committed, and the member keeps its partitions.
         #[schema(nullable = false)]
         pub(super) cursor: Option<String>,
         /// The topics to read, as in `joinGroup`.

@@ -444,8 +444,8 @@ impl Task {
         Ok(())
     }
 
-    /// Ends a subscription, if it still exists. If it is a group member, the offsets that the client has acknowledged
-    /// are committed.
+    /// Ends a subscription, if it still exists. If the subscription is a consumer group member, the offsets that the
+    /// client has acknowledged are committed, and with `leaves` the member also leaves its group.
     async fn unsubscribe(&mut self, sub: u32, leaves: bool) -> Result<(), ApiError> {
         let Some(mut feed) = self.protocol.remove(sub) else { return Ok(()) };
         let Some(member) = feed.member() else { return Ok(()) };

@@ -28,15 +28,17 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// The maximum size of a client message, unless the limit for request bodies is lower.
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
-/// The maximum message size for a client that has not authenticated yet. This size is below [`KEPT_BYTES_MAX`], so
-/// such clients cannot use up the memory that other clients need.
+/// The maximum message size for a client that has not authenticated yet. Messages of this size are below
+/// [`KEPT_BYTES_MAX`] and so need no memory reservation. Unauthenticated clients therefore cannot use up the memory
+/// limit that other clients depend on.
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 /// The size of each WebSocket's read buffer, which is cleared for every read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 /// The amount of queued output at which the event loop stops adding messages and writes to the socket.
 const ROUND_BYTES: usize = 64 << 10;
-/// The size up to which the WebSocket library's buffers need no memory reservation. The buffers never shrink, so a
-/// larger one counts against the node's memory limit until it is replaced.
+/// The size up to which the WebSocket library's buffers need no memory reservation. The buffers never shrink, so once
+/// they have grown beyond this size, the excess counts against the node's memory limit until they are replaced with new
+/// ones.
 const KEPT_BYTES_MAX: usize = 96 << 10;
 /// A client that reads nothing for this long is considered too slow.
 const STALL: Duration = Duration::from_secs(10);
@@ -67,7 +69,7 @@ pub(super) enum Received {
         bytes: Bytes,
         is_binary: bool,
     },
-    /// A ping or a pong. The next flush responds to a ping.
+    /// A WebSocket ping or pong. The pong that answers a ping is sent the next time the output is flushed.
     Control,
 }
 
@@ -98,8 +100,9 @@ struct FrameTracker {
 }
 
 impl FrameTracker {
-    /// Tracks newly received `bytes`, and returns the size so far of the largest message that they belong to. Invalid
-    /// frames are left for tungstenite to reject.
+    /// Tracks newly received `bytes`, which may belong to several messages. Returns the size of the largest of these
+    /// messages, counting only the bytes received so far. Invalid frames are not rejected here, but by tungstenite, the
+    /// WebSocket library.
     fn add(&mut self, mut bytes: &[u8]) -> usize {
         let mut largest = 0;
         while let [first, rest @ ..] = bytes {

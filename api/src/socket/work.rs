@@ -108,7 +108,8 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Prepares to execute a queue worker's frame, and reserves memory for its size, `bytes`.
+    /// Prepares to execute a WebSocket frame that a queue worker sent, and reserves `bytes` of memory, the frame's
+    /// size.
     pub(super) fn new(
         state: &ApiState,
         is_binary: bool,

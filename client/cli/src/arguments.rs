@@ -38,7 +38,7 @@ Exit codes:
   6    a check found a difference or a problem
   130  Ctrl-C";
 
-/// The order of the commands on the help page, including the commands that the binary adds.
+/// The order of the commands on the help page, including those defined outside this crate, such as `serve`.
 const ORDER: [&str; 32] = [
     "serve",
     "dev",
@@ -126,7 +126,7 @@ struct Common {
     no_color: bool,
 }
 
-/// All commands. `L` contains the commands that the binary adds.
+/// All commands. `L` contains the commands that are defined outside this crate, such as `serve`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command<L: Subcommand> {
     #[command(flatten)]
@@ -246,7 +246,7 @@ pub(crate) struct HelpArguments {
     pub(crate) commands: Vec<OsString>,
 }
 
-/// Returns the definition of the whole program, including the commands that the binary adds.
+/// Returns the clap definition of the whole command line, including the commands `L` defined outside this crate.
 pub fn program<L: Subcommand>() -> clap::Command {
     Arguments::<L>::command().mut_subcommands(|command| {
         let position = ORDER.iter().position(|name| *name == command.get_name());

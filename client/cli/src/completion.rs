@@ -103,8 +103,9 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Patches `clap_complete`'s zsh script in two ways. No space is added after a completion that ends in `=`. Completion
-/// also works on the first Tab, which would otherwise only load the script.
+/// Patches `clap_complete`'s zsh script in two ways. First, the patched script adds no space after a completion that
+/// ends in `=`. Second, it offers completions the first time that Tab is pressed, when zsh would otherwise only load
+/// it.
 fn for_zsh(script: &str) -> String {
     const FUNCTION: &str = "_clap_dynamic_completer_tidegate";
     const OTHERS: &str = "[[ -n $other ]] && _describe -V 'values' other";
@@ -113,8 +114,9 @@ fn for_zsh(script: &str) -> String {
     format!("{script}\nif [[ \"$funcstack[1]\" == _tidegate ]]; then\n    {FUNCTION} \"$@\"\nfi\n")
 }
 
-/// Returns the command with which the completion script runs this binary. If the program was invoked by a path, this is
-/// a path too. Otherwise it is the bare program name, so that the script finds an upgraded binary.
+/// Returns the command that the completion script uses to run this program. If the user invoked the program by a path,
+/// returns the path of the executable. Otherwise returns `tidegate`, so that the shell looks the program up in `PATH`
+/// and still finds it after an upgrade.
 fn own_name() -> String {
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     let by_path = called.components().count() > 1;
@@ -122,8 +124,8 @@ fn own_name() -> String {
     path.and_then(|path| path.to_str().map(str::to_owned)).unwrap_or_else(|| "tidegate".to_owned())
 }
 
-/// Prints completions if a shell asks for them; otherwise returns false. Errors go to standard error and leave the
-/// reply empty.
+/// If a shell started this process to get tab completions, prints them and returns `true`. Otherwise returns `false`.
+/// If completion fails, the error is printed to standard error, and the shell gets no completions.
 pub(crate) fn answer(arguments: &[OsString], program: fn() -> clap::Command) -> bool {
     if std::env::var_os(VARIABLE).is_none_or(|shell| shell.is_empty()) {
         return false;

@@ -58,8 +58,8 @@ pub use tidegate_transfer::failure::{Failure, is_foreign};
 
 use arguments::{Command, parse, requested_format};
 
-/// Runs the command that `arguments` name; the first argument is the program's name. `local` runs the commands that the
-/// binary adds.
+/// Parses the command line `arguments`, which start with the program's name, and runs the command. Commands that are
+/// defined outside this crate (`L`), such as `serve`, are run by calling `local`.
 pub fn run<L: Subcommand>(
     arguments: impl IntoIterator<Item = OsString>,
     local: fn(&L, &Invocation) -> Result<(), Failure>,

@@ -47,8 +47,8 @@ pub(crate) struct LeavingArguments {
     /// The ids of the nodes
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<u64>,
-    /// Keep the emptied nodes in the cluster, where they serve clients until you stop them. Then run the command
-    /// without this flag to remove them
+    /// Move the replicas off the nodes, but do not remove the nodes, so that they serve clients until you stop them.
+    /// After stopping them, run the command again without this flag to remove them
     #[arg(long)]
     no_remove: bool,
 }
@@ -158,7 +158,8 @@ pub(crate) async fn run(
     })
 }
 
-/// Returns the `named` nodes that still exist. An interrupted run may have removed the others.
+/// Returns those of the node ids in `named` that are still in the cluster. Missing nodes are tolerated, because an
+/// earlier, interrupted `node decommission` may already have removed them.
 ///
 /// # Errors
 /// If none of the nodes exists.
@@ -178,8 +179,8 @@ fn known_nodes(cluster: &ClusterDescription, named: &[u64], invocation: &Invocat
 /// Returns the ids of the brokers that remain after the `leaving` nodes are decommissioned.
 ///
 /// # Errors
-/// If fewer nodes with the controller role would remain than the quorum has voters, or if a remaining node is not
-/// online.
+/// If a remaining node is not online, or if the number of remaining nodes with the controller role is less than the
+/// current number of voters in the controller quorum.
 fn staying_brokers(cluster: &ClusterDescription, leaving: &BTreeSet<u64>) -> Result<Vec<u64>, Failure> {
     let staying = || cluster.nodes.iter().filter(|node| !leaving.contains(&node.node_id));
     if let Some(NodeDescription { node_id, state, .. }) = staying().find(|node| node.state != "online") {

@@ -138,7 +138,8 @@ async fn last(
     Ok(merge(last, records, count))
 }
 
-/// Merges two lists by timestamp from their ends, and returns the last `count` records. Each list keeps its order.
+/// Merges two lists of records by timestamp, working backwards from their ends, and returns the last `count` records of
+/// the result. Records from the same list keep their relative order, even if their timestamps are out of order.
 fn merge(mut left: VecDeque<Record>, mut right: VecDeque<Record>, count: usize) -> VecDeque<Record> {
     let mut merged = VecDeque::new();
     while merged.len() < count {

@@ -16,15 +16,17 @@ const EXPORT_BYTES_MAX: usize = 1 << 30;
 /// topic's leader epochs and missing offset ranges.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicHistory {
-    /// The logs that have held this topic's records. The first is the current log. If the topic was restored from a
-    /// backup, the remaining entries are the logs that the records came from.
+    /// The incarnations of the topic (called logs here) that have held its records. The first is the current topic.
+    ///
+    /// If it was restored from a backup, the remaining entries are the earlier topics that the records came from.
     pub logs: Vec<HistoryLog>,
     /// The partitions that lack records within their offset range, because compaction removed tombstones or a backup
     /// missed records.
     pub removed: Vec<RemovedRecords>,
 }
 
-/// The saved history of one log of a topic. A topic gets a new log each time it is deleted and created again.
+/// The saved history of one incarnation of a topic, which is called a log here. Deleting a topic and creating it again
+/// starts a new log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryLog {
     /// The id of the topic's log, which changes when the topic is deleted and created again. Files and cursors
@@ -38,8 +40,11 @@ pub struct HistoryLog {
 /// restore, to the earlier topic that was backed up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryPartition {
-    /// The offset up to which the log described by this entry matches the current partition. For example, if offsets 0
-    /// to 99 of a deleted topic were restored from a backup, the deleted topic's entry has 100.
+    /// The offset up to which the partition described by this entry has the same records as the current topic's
+    /// partition.
+    ///
+    /// For example, if offsets 0 to 99 of a deleted topic were restored from a backup, this is 100 in the entry for the
+    /// deleted topic.
     pub end_offset: u64,
     /// The leader epochs that have ended, ascending.
     pub epochs: Vec<HistoryEpoch>,

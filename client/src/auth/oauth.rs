@@ -60,7 +60,8 @@ impl OAuthClient {
     /// request, the problem code is `token-refused`.
     ///
     /// # Errors
-    /// [`Error::Input`] if the URL is neither `https://` nor on this machine, or if the authorities are invalid.
+    /// [`Error::Input`] if the token URL is neither `https://` nor `http://` with a loopback host, if it contains a
+    /// user name, or if the CA certificates are invalid.
     pub fn source(self) -> Result<TokenSource, Error> {
         let is_safe = |url: &Url| {
             (is_encrypted(url) || url.scheme() == "http" && is_loopback(url)) && !url.authority().contains('@')

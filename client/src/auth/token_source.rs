@@ -55,7 +55,7 @@ type Refresh = watch::Receiver<Option<Result<Arc<Issued>, Error>>>;
 #[derive(Default)]
 struct State {
     token: Option<Arc<Issued>>,
-    /// The time from which a request triggers a background refresh of the token.
+    /// When the token is due for a refresh. A request made from this time on starts the refresh in the background.
     refresh_at: Option<Instant>,
     running: Option<Refresh>,
 }

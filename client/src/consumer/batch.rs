@@ -54,7 +54,7 @@ impl ConsumedBatch {
         self.count
     }
 
-    /// Always false: a batch without records is not returned.
+    /// Whether the batch has no records. This is always false, because the consumer never returns an empty batch.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }

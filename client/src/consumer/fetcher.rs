@@ -123,7 +123,7 @@ pub(super) struct Fetcher {
     generation: u64,
     state: State,
     until: Until,
-    /// The offset before which reading ends, once it is known.
+    /// The offset at which reading stops (exclusive), once it is known.
     end: Option<u64>,
     failures: u32,
     failing_since: Option<Instant>,

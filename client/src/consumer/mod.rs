@@ -236,9 +236,9 @@ impl Consumer {
     /// ([`ConsumerConfig::until`]) or has stopped. The call can be cancelled.
     ///
     /// # Errors
-    /// [`ConsumerError`], once for each partition that stops: its offset does not exist ([`ConsumerConfig::reset`]),
-    /// its topic was deleted, the response is damaged, or the server rejects the request. The next call continues with
-    /// the other partitions.
+    /// Returns a [`ConsumerError`] once for each partition that the consumer can no longer read. This happens if the
+    /// offset is out of range and is not reset (see [`ConsumerConfig::reset`]), the topic was deleted, a response is
+    /// damaged, or the server rejects the request. The next call continues with the other partitions.
     pub async fn next(&mut self) -> Result<Option<ConsumedBatch>, ConsumerError> {
         loop {
             while let Some(id) = self.first_ready() {
@@ -416,8 +416,9 @@ impl ConsumerBuilder {
     /// Starts the consumer. Its tasks run on the current runtime and stop when the consumer is dropped.
     ///
     /// # Errors
-    /// [`Error::Input`] if no topic is selected or a partition does not exist; `topic-not-found`; other errors after
-    /// `request_timeout`.
+    /// [`Error::Input`] if no topic is selected, a selected partition does not exist, or `prefetch_bytes`,
+    /// `request_timeout` or `metadata_max_age` is zero. Fails with `topic-not-found` if a topic does not exist.
+    /// Transient errors are retried, and are returned once `request_timeout` has passed.
     pub async fn build(self) -> Result<Consumer, Error> {
         if self.topics.is_empty() {
             return Err(Error::Input(

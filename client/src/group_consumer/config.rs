@@ -116,8 +116,10 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Commits offsets only with [`commit`](super::GroupConsumer::commit) and
-    /// [`commit_offsets`](super::GroupConsumer::commit_offsets), not with each poll.
+    /// Turns off the automatic commit that each poll performs.
+    ///
+    /// The application must then commit offsets by calling [`commit`](super::GroupConsumer::commit) or
+    /// [`commit_offsets`](super::GroupConsumer::commit_offsets).
     #[must_use]
     pub const fn manual_commit(mut self) -> Self {
         self.commits = false;

@@ -213,8 +213,9 @@ impl GroupConsumer {
         }
     }
 
-    /// Starts prefetching the next poll's records, if prefetching and group heartbeats are enabled. The previous poll's
-    /// `response` must be binary, be at least 32 KiB long, and leave the member's assignment unchanged.
+    /// Starts prefetching the next poll's records, and returns the pending request. Does so only if prefetching and
+    /// heartbeats are enabled, and the last poll's `response` is binary, is at least 32 KiB long, and did not change
+    /// the member's assignment. Otherwise returns `None`.
     fn poll_after(&self, response: &HttpResponse) -> Option<PollAhead> {
         // Prefetching needs heartbeats. After an empty prefetch, the application would otherwise have only the session
         // timeout to finish processing.
@@ -304,7 +305,8 @@ impl GroupConsumer {
         self.paused.clear();
     }
 
-    /// Cancels the pending seeks in a topic that `error` reports as deleted. Returns whether there were any.
+    /// If `error` is `topic-not-found`, cancels the pending seeks in the topic that it names, or all pending seeks if
+    /// it names none. Returns whether any seek was cancelled.
     fn drop_seeks(&mut self, error: &Error) -> bool {
         let Some(problem) = error.problem().filter(|_| has_code(error, ErrorCode::TopicNotFound)) else { return false };
         let deleted = problem.extras.get("topic");
@@ -371,7 +373,9 @@ impl GroupConsumer {
     }
 
     /// Makes the next poll read a partition from `next_offset`. The seek is ignored if the member has lost the
-    /// partition by then. The committed offset moves back only with a [`GroupConsumer::commit`].
+    /// partition by then.
+    ///
+    /// Seeking backwards does not lower the group's committed offset unless you also call [`GroupConsumer::commit`].
     ///
     /// # Errors
     /// [`Error::Input`] if the partition is not assigned to this member.

@@ -14,8 +14,9 @@ use crate::transaction::{Step, TransactionOptions};
 
 /// A consumer group member that writes each input record's results exactly once, even if the application crashes.
 ///
-/// Call [`Worker::poll`] and [`Worker::commit`] alternately. A record can be returned more than once, so the guarantee
-/// covers only the writes in the [`Step`]. Both calls are safe to cancel.
+/// Call [`Worker::poll`] and [`Worker::commit`] alternately. A record can be returned more than once, so only the
+/// writes in the [`Step`] passed to `commit` happen exactly once. Any other side effect of processing the record can be
+/// repeated. Both calls are safe to cancel.
 #[derive(Debug)]
 pub struct Worker {
     /// The underlying group consumer. Its position advances past a poll's records only when their output is committed.
@@ -56,12 +57,12 @@ impl Worker {
     /// Writes the output records in `results`, if any, and commits the last poll's offsets, in one transaction.
     ///
     /// Returns `false` if the polled records were already committed, or their partition now belongs to another member.
-    /// This attempt then writes nothing, although an earlier attempt may have succeeded. The next poll continues at the
-    /// group's committed offsets.
+    /// In that case this call writes nothing, although an earlier attempt to commit the same records may have
+    /// succeeded. The next poll continues at the group's committed offsets.
     ///
     /// # Errors
-    /// Same as [`crate::Client::execute`]. It is safe to keep polling after any error. [`Error::Input`] if the step has
-    /// offsets, or if the step has output records although no polled records await a commit.
+    /// Same as [`crate::Client::execute`]. Also [`Error::Input`] if `results` sets group offsets itself, or if it has
+    /// output records although no polled records await a commit. It is safe to keep polling after any error.
     pub async fn commit(&mut self, mut results: Step) -> Result<bool, Error> {
         if results.group.is_some() || (self.pending.is_none() && results.has_records()) {
             return Err(Error::Input(

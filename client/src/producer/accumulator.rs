@@ -58,7 +58,7 @@ pub(super) struct Accumulator {
     pub(super) queues: Vec<PartitionQueue>,
     keys: HashMap<Arc<str>, Vec<Option<PartitionKey>>>,
     timers: BTreeSet<(Duration, PartitionKey)>,
-    /// Partitions that wait until fewer than [`REQUESTS_MAX`] requests are in flight.
+    /// The partitions whose next batch cannot be sent yet, because [`REQUESTS_MAX`] requests are already in flight.
     pub(super) waiting_for_capacity: VecDeque<PartitionKey>,
     /// The results that `flush` waits for: one for each batch that is closed to new records but not yet acknowledged or
     /// failed.
@@ -83,7 +83,8 @@ impl Accumulator {
         }
     }
 
-    /// Whether the buffer has space for a record of `bytes` in a new batch. An empty buffer accepts any record.
+    /// Whether the buffer has space for a record of size `bytes`, plus the overhead of a new batch in case the record
+    /// needs one. An empty buffer accepts a record of any size.
     pub(super) fn has_space(&self, bytes: usize) -> bool {
         let after = self.metrics.buffered_bytes.saturating_add(bytes).saturating_add(BATCH_OVERHEAD);
         self.metrics.buffered_bytes == 0 || after <= self.config.buffer_bytes
@@ -244,8 +245,8 @@ impl Accumulator {
         timer.into_iter().chain(self.producer_id.next_wake()).min()
     }
 
-    /// Accepts records for a stopped partition again. A partition stops when one of its records fails and
-    /// `stop_at_failure` is set.
+    /// Lets the producer accept records for a stopped partition again. If `stop_at_failure` is set, a partition is
+    /// stopped when one of its records fails.
     pub(super) fn resume(&mut self, topic: &str, partition: u32) {
         if let Some(key) = self.keys.get(topic).and_then(|keys| keys.get(partition as usize).copied().flatten()) {
             self.queues[key.0].resume();

@@ -22,9 +22,9 @@ const RECORD_OVERHEAD: usize = 21;
 /// The bytes charged to the buffer for each batch, in addition to its records.
 pub(super) const BATCH_OVERHEAD: usize = 1 << 10;
 
-/// Limits how long a batch collects records: `delivery_timeout` divided by this number (7.5 s by default). The limit
-/// matters when the batch cannot be sent yet. All its records expire together with the first, so a record added much
-/// later would have too little time.
+/// A batch that cannot be sent yet keeps accepting records for `delivery_timeout` divided by this number (7.5 s with
+/// the default timeout), or for `linger` if that is longer. The limit is needed because all records in a batch expire
+/// together with the first, so a record added much later would have too little time to be delivered.
 const OPEN_TIME_DIVISOR: u32 = 16;
 
 /// A sort key that keeps a partition's batches in the order in which their records were produced, even after a split.
@@ -93,8 +93,9 @@ impl OpenBatch {
         Ok(self.deliveries.add())
     }
 
-    /// Returns when the batch stops accepting records, even if it cannot be sent yet. All its records expire with the
-    /// first one, so a record added later would get too little of `delivery_timeout`.
+    /// Returns the time at which the batch stops accepting records, even if the batch cannot be sent yet. All records
+    /// in a batch expire together with the first record, so a record added later would get too little of
+    /// `delivery_timeout`.
     pub(super) fn closes_at(&self, config: &ProducerConfig) -> Duration {
         self.created.saturating_add(config.linger.max(config.delivery_timeout / OPEN_TIME_DIVISOR))
     }

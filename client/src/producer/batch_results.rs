@@ -186,7 +186,8 @@ impl Accumulator {
         );
     }
 
-    /// Requeues a batch at its original position, or fails it if the partition has stopped at an earlier failed batch.
+    /// Requeues a batch at its original position, or fails the batch if `stop_at_failure` is set and the partition has
+    /// stopped because an earlier batch failed.
     fn requeue(&mut self, key: PartitionKey, batch: Batch) {
         let queue = &mut self.queues[key.0];
         if queue.is_behind_stop(&batch) {
@@ -214,9 +215,10 @@ impl Accumulator {
         self.split(key, batch, &indexes, &refused, error);
     }
 
-    /// Splits a batch before the records at `indexes`, and queues the parts to be sent. A part fails instead if its
-    /// first record is listed in `refused`. If the batch cannot be split, the whole batch fails. Both lists must be
-    /// sorted.
+    /// Splits a batch into parts, starting a new part at each record index in `indexes`, and queues the parts to be
+    /// sent. `refused` lists the records that the server rejected; a part that starts with such a record fails instead
+    /// of being queued. If the batch cannot be split, the whole batch fails. `indexes` and `refused` must be sorted by
+    /// record index.
     fn split(
         &mut self,
         key: PartitionKey,

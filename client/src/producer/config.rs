@@ -18,16 +18,18 @@ pub struct ProducerConfig {
     pub batch_bytes: usize,
     /// The longest time that a batch waits for more records (5 ms).
     pub linger: Duration,
-    /// The size of the buffer (32 MiB). Every record counts until it is acknowledged or fails, and every batch adds 1
-    /// KiB. [`Producer::send`](super::Producer::send) waits while the buffer is full.
+    /// The size of the buffer (32 MiB). A record occupies buffer space until it is acknowledged or fails, and every
+    /// batch occupies a further 1 KiB.
+    ///
+    /// [`Producer::send`](super::Producer::send) waits while the buffer is full.
     pub buffer_bytes: usize,
     /// How long [`Producer::send`](super::Producer::send) waits for space in the buffer and for the topic's metadata
     /// (60 s).
     pub max_block: Duration,
     /// How long after [`Producer::send`](super::Producer::send) the producer keeps trying to deliver a record (120 s).
     ///
-    /// The time counts from the first record in a batch, so later records get slightly less. They lose at most `linger`
-    /// or a sixteenth of this timeout, whichever is longer.
+    /// The time counts from the first record in a batch, so later records get slightly less. Their time is shortened by
+    /// at most `linger` or a sixteenth of this timeout, whichever is longer.
     pub delivery_timeout: Duration,
     /// The timeout of one request (30 s).
     pub request_timeout: Duration,
@@ -50,9 +52,10 @@ pub struct ProducerConfig {
     /// Keep `delivery_timeout` below `producer.id.expiration.ms` (one day), after which partitions forget an idle
     /// producer.
     pub idempotent: bool,
-    /// Whether to retry a batch that may already have been written (default: `true`). This happens after a timeout, a
-    /// broken connection or a gateway error from a proxy. Unless the producer is `idempotent`, the retry can create
-    /// duplicates.
+    /// Whether to retry a batch that may already have been written (default: `true`).
+    ///
+    /// The producer cannot tell whether a batch was written after a timeout, a broken connection or a gateway error
+    /// from a proxy. Unless the producer is `idempotent`, the retry can create duplicates.
     ///
     /// With `false`, such a batch fails with [`tidegate_types::SideEffects::Possible`]. Batches that were certainly not
     /// written are still retried until `delivery_timeout`.

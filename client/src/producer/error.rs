@@ -15,7 +15,10 @@ pub enum ProducerError {
     #[error("the producer's buffer was full for {} ms; the servers are too slow or unreachable", .0.as_millis())]
     BufferFull(Duration),
     /// The record is larger than the topic accepts. It was not queued.
-    #[error("the record takes up to {actual} bytes in a batch, but the topic's max.message.bytes is {limit}")]
+    #[error(
+        "the record is too large: it may need as many as {actual} bytes in a batch, but the topic's max.message.bytes \
+         is {limit}; send a smaller record, or raise that config"
+    )]
     TooLarge {
         /// An upper bound on the size of a batch that contains only this record.
         actual: usize,
@@ -49,8 +52,8 @@ pub enum ProducerError {
     /// An earlier record of the partition has failed, and the partition has stopped
     /// ([`super::ProducerConfig::stop_at_failure`]) until [`super::Producer::resume`].
     #[error(
-        "partition {partition} of topic '{topic}' is stopped in this producer, because an earlier record failed; \
-         call `Producer::resume` to send to it again"
+        "partition {partition} of topic '{topic}' is stopped in this producer, because an earlier record for that \
+         partition failed; call `Producer::resume` to send to the partition again"
     )]
     Stopped {
         topic: Arc<str>,

@@ -88,8 +88,9 @@ impl PartitionQueue {
         Some(due.max(self.retry_at.unwrap_or_default()).min(closing).min(expiry))
     }
 
-    /// Whether the partition has a batch to send now. The batch must be closed to new records, or have waited for
-    /// `linger`. Nothing is sent during a retry backoff, or while the batches in flight allow no further request.
+    /// Whether the partition has a batch to send now. A batch is ready once it is closed to new records or has waited
+    /// for `linger`. The result is `false` during a retry backoff, and while the next batch must wait for batches in
+    /// flight, for example because `max_in_flight` has been reached.
     pub(super) fn is_ready(&self, now: Duration, config: &ProducerConfig) -> bool {
         let is_due = self.open.as_ref().is_some_and(|open| open.created.saturating_add(config.linger) <= now);
         self.may_send(config) && self.retry_at.is_none_or(|at| at <= now) && (is_due || !self.sealed.is_empty())
@@ -153,7 +154,8 @@ impl PartitionQueue {
         self.sealed.insert(at, batch);
     }
 
-    /// Stops the partition after the failed batch at `position`. Returns the batches after it.
+    /// Stops the producer from sending this partition any batch that comes after the failed batch at `position`.
+    /// Removes those later batches from the queue and returns them.
     pub(super) fn stop(&mut self, position: BatchPosition, next_id: impl FnOnce() -> u64) -> Vec<Batch> {
         self.stopped_at = Some(self.stopped_at.map_or(position, |before| before.min(position)));
         if let Some(open) = self.seal(next_id) {

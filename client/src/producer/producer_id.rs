@@ -28,7 +28,8 @@ impl ProducerIdCache {
         self.current
     }
 
-    /// Returns when to request a producer id again, if a partition is waiting for one.
+    /// Returns the time at which to retry a failed request for a producer id. Returns `None` if a request is already in
+    /// flight or no partition is waiting for an id.
     pub(super) fn next_wake(&self) -> Option<Duration> {
         self.retry_at.filter(|_| !self.is_requested && !self.waiting.is_empty())
     }

@@ -54,8 +54,8 @@ pub(super) struct Sequence {
     /// The first batch that failed and was certainly not written. No later batch of this epoch can be written, because
     /// the partition rejects a gap in the sequence numbers.
     first_unwritten: Option<BatchPosition>,
-    /// The position, in send order, of the first record that a server has rejected. The record may be in the log
-    /// nevertheless, if another server accepted an earlier attempt.
+    /// The position, in send order, of the first record that a server has rejected in this producer epoch. The record
+    /// may nevertheless be in the log, if a different server accepted the same record in an earlier request.
     refused: Option<BatchPosition>,
     /// Whether the producer id is unusable, because another producer has fenced it or the cluster does not know it.
     is_id_lost: bool,
@@ -161,9 +161,9 @@ impl Sequence {
         self.refused = first(self.refused, position);
     }
 
-    /// Whether a batch can safely be renumbered after it was rejected for a sequence gap. Renumbering is safe if the
-    /// batch can never be written with its current sequence number. All earlier batches must have completed. `expected`
-    /// is the sequence number that the partition expects.
+    /// Whether a batch that was rejected for a sequence gap can never be written with its current sequence number, so
+    /// that it is safe to resend the batch with a new number. Call this only after all earlier batches have completed.
+    /// `expected` is the sequence number that the partition expects.
     pub(super) fn can_never_be_written(&self, batch: &Batch, expected: Option<i32>) -> bool {
         let position = batch.position();
         // If the partition expects a higher sequence number, the first batch that it accepted came after this one. The

@@ -166,8 +166,9 @@ impl Transaction {
     /// Adds the records and offsets in `step` to the transaction. No reader gets the records before the commit.
     ///
     /// # Errors
-    /// Fails with `transaction-aborted`. See also [`Client::execute`]. If side effects are possible, or if the call is
-    /// cancelled, write the same step again or abort. A commit fails if the server has not received the step.
+    /// Fails with `transaction-aborted`. See also [`Client::execute`]. If the error reports possible side effects, or
+    /// if the call is cancelled, the server may or may not have received the step. In that case, write the same step
+    /// again or abort the transaction. If you commit instead, the commit fails unless the server did receive the step.
     pub async fn write(&mut self, step: &Step) -> Result<Vec<ProducedPart>, Error> {
         #[derive(Deserialize)]
         struct Stepped {
@@ -190,8 +191,9 @@ impl Transaction {
     /// Commits the transaction.
     ///
     /// # Errors
-    /// Fails with `transaction-aborted` with its `reason`, or `sequence-gap` if a step is missing. The common request
-    /// errors also apply. If side effects are possible, commit again to learn the outcome.
+    /// Fails with `transaction-aborted`, whose `reason` field says why, or with `sequence-gap` if the server has not
+    /// received one of the [`Transaction::write`] requests. The common request errors also apply. If the error reports
+    /// possible side effects, the commit may have succeeded; commit again to learn the outcome.
     pub async fn commit(&self) -> Result<Committed, Error> {
         let steps = self.steps + u32::from(self.has_unclear_step);
         let call = Call::new(Method::POST, ["transactions", &self.id, "commit"]).json(&json!({"steps": steps}))?;

@@ -59,7 +59,7 @@ impl Step {
     }
 
     /// Adds records for one partition, on the condition that the log has reached `expected_offset` and has no record at
-    /// or after that offset. The server rejects the condition if `records` is empty.
+    /// or after that offset. `records` must not be empty, or the server rejects the request.
     pub fn produce_at(
         mut self,
         topic: &str,

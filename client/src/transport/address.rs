@@ -29,8 +29,9 @@ pub(crate) fn parse_server(address: &str) -> Result<Url, Error> {
     }
 }
 
-/// Splits a comma-separated list of addresses. A list that may contain a password is not split, because an error
-/// message could then reveal part of the password.
+/// Splits a comma-separated list of addresses. A list that contains `@` may contain a password, and is returned as a
+/// single address. If it were split at a comma inside the password, an error message about one of the pieces could
+/// reveal part of the password.
 pub(crate) fn split_servers(list: &str) -> Vec<String> {
     if list.contains('@') { vec![list.to_owned()] } else { list.split(',').map(|it| it.trim().to_owned()).collect() }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The longest duration that is added to the current time. A longer one could overflow.
+/// The cap on timeouts and retry delays (30 years), so that adding one to the current time cannot overflow.
 const FOREVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 
 /// Returns the time `after` from now, at most 30 years.

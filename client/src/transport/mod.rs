@@ -32,8 +32,8 @@ use crate::error::{Error, Problem, RETRY_AFTER_FIELD};
 
 const METADATA_VERSION: &str = "metadata-version";
 /// How long the client remembers the highest `Metadata-Version` that it has seen. Requests carry that version, and a
-/// node waits until its own metadata has caught up. The version must expire, because a new cluster at the same address
-/// might never reach it.
+/// node waits until its own metadata has caught up. The client must eventually forget the version, because if the
+/// cluster is replaced by a new one at the same address, the new cluster's metadata might never reach that version.
 const VERSION_AGE_MAX: Duration = Duration::from_secs(10);
 /// The timeout for a new connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -216,7 +216,8 @@ impl Transport {
         answer
     }
 
-    /// Makes the next request start with a server other than `server`; `None` means the current server.
+    /// If requests currently go to `server`, switches to the next configured server. With `None`, switches away from
+    /// whichever server is in use.
     pub(crate) fn skip_server(&self, server: Option<&Url>) {
         let index = match server {
             None => Some(self.current.load(Ordering::Relaxed)),

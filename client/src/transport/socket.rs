@@ -65,8 +65,9 @@ struct Renewal {
 }
 
 impl Renewal {
-    /// Schedules a renewal halfway through the token's remaining lifetime. Renewing immediately would loop forever with
-    /// short-lived tokens, because the node warns of their expiry as soon as it receives them.
+    /// Schedules a renewal halfway through the token's remaining lifetime. Renewing as soon as the node warns of the
+    /// expiry would loop forever with short-lived tokens, because the node would immediately send the same warning
+    /// about each new token.
     fn before(token_end: Instant) -> Self {
         Self { at: deadline(((token_end - Instant::now()) / 2).max(RENEWAL_PAUSE)), token_end }
     }

@@ -104,8 +104,8 @@ impl CustomCaVerifier {
     }
 }
 
-/// Whether the certificate was rejected only because it is a CA certificate or has an unknown issuer. Its validity
-/// dates have already been checked at that point.
+/// Whether the certificate was rejected only because it is a CA certificate or has an unknown issuer. The verifier
+/// reports these two errors only after it has checked the certificate's validity dates.
 fn is_about_origin(error: &rustls::Error) -> bool {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,

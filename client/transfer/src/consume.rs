@@ -17,7 +17,8 @@ use crate::terminal::output::Output;
 
 /// How long one poll waits for records.
 const WAIT: Duration = Duration::from_secs(25);
-/// Without `--follow`, how long a member that has no partitions waits for an assignment.
+/// How long `consume` waits to be assigned partitions when it has joined a consumer group but has none yet. Applies
+/// only without `--follow`.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 /// The delay before a failed poll is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

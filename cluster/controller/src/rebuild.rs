@@ -14,7 +14,8 @@ use uuid::Uuid;
 
 use super::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 
-/// The configs given to restored topics. The original configs are lost, and the default retention might delete records.
+/// The configs given to topics whose lost metadata is rebuilt. They set unlimited retention, because the topics'
+/// original configs are unknown and the default retention might delete records.
 pub const CONFIG: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
 /// Recreates the metadata of the topics in `lost` in an empty metadata store, and closes the store.

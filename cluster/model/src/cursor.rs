@@ -219,7 +219,10 @@ pub fn take(rest: &mut &[u8]) -> Result<u64, InvalidCursor> {
 }
 
 /// Encodes a reader's tombstone horizon, the offset below which compaction may remove tombstones without affecting the
-/// reader. It is stored as a distance from `next`. A horizon that the reader has already passed is decoded as 0.
+/// reader.
+///
+/// The horizon is stored as its distance ahead of `next`, the reader's position. A horizon that the reader has already
+/// passed is decoded as 0.
 pub fn put_horizon(bytes: &mut Vec<u8>, horizon: Offset, next: Offset) {
     put(bytes, horizon.get().saturating_sub(next.get()));
 }

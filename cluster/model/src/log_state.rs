@@ -26,8 +26,8 @@ impl PartitionRef {
     }
 }
 
-/// Identifies a version of a log's contents by its leader epoch and by the number of times that a repair has truncated
-/// it.
+/// Identifies a version of a log's contents. It consists of the leader epoch, and the number of times that the log has
+/// been truncated to repair it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "(LeaderEpoch, u32)", into = "(LeaderEpoch, u32)")]
 pub struct Generation {
@@ -59,8 +59,10 @@ pub enum Seen {
 }
 
 impl Seen {
-    /// Whether the reader is ahead of a leader that is in `epoch` and whose log ends at `log_end`. This does not prove
-    /// the reader wrong, because that leader may have been replaced.
+    /// Whether the reader has seen a leader epoch above `epoch`, or an offset beyond `log_end`.
+    ///
+    /// Both arguments describe the leader that received the request. A true result does not prove that the reader's
+    /// position is invalid, because that leader may have been replaced by a newer one.
     pub fn is_ahead_of(self, epoch: LeaderEpoch, log_end: Offset) -> bool {
         match self {
             Self::Nothing => false,
@@ -98,8 +100,10 @@ pub struct LogState {
 }
 
 impl LogState {
-    /// A placeholder with all offsets at 0, for a partition whose leader in `epoch` is gone. A placeholder and a real
-    /// state never count as the same version of the log.
+    /// Returns a placeholder with all offsets at 0, for a partition whose leader in `epoch` is gone.
+    ///
+    /// The placeholder's [`Generation`] differs from that of any real state, so the two are never taken for the same
+    /// version of the log.
     pub fn unknown(epoch: LeaderEpoch) -> Self {
         let zero = Offset::ZERO;
         Self {
@@ -135,13 +139,15 @@ impl LogState {
         next.min(later.map_or(self.log_end, |(_, first)| *first))
     }
 
-    /// The number of offsets from `next` to the last record that can be read. Deleted records do not count.
+    /// The number of offsets from `next` up to and including the last readable record. Offsets below the log start
+    /// offset are not counted.
     pub fn unread(&self, next: Offset) -> u64 {
         self.records_end.since(next.max(self.log_start))
     }
 
-    /// Combines two snapshots of the same log. They can arrive in any order, and the offsets in the result never
-    /// decrease. Returns `None` if records that were readable have been lost.
+    /// Combines two snapshots of the same log's state, which may have arrived out of order, into the more recent state.
+    ///
+    /// Returns `None` if `other` is the more recent snapshot and shows that records that were readable have been lost.
     pub fn merge(&self, other: &Self) -> Option<Self> {
         let order = |state: &Self| (state.generation(), state.high_watermark, state.log_end);
         let (earlier, later) = if order(self) <= order(other) { (self, other) } else { (other, self) };

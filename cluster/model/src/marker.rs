@@ -9,9 +9,9 @@ use tidegate_types::{LeaderEpoch, Offset, Outcome, ProducerEpoch};
 pub struct Marker {
     /// The producer of the transaction's batches.
     pub producer: ProducerEpoch,
-    /// The offset of the transaction's first batch. If the producer uses one epoch for several transactions, this
-    /// offset is set to tell them apart. If the offset is `None`, the marker instead raises the producer epoch, which
-    /// fences late batches.
+    /// The offset of the transaction's first batch in the partition. It is set if the producer uses one epoch for
+    /// several transactions, to identify which of them the marker ends. If it is `None`, the marker raises the producer
+    /// epoch, which fences the transaction's late batches.
     pub first_offset: Option<Offset>,
     pub outcome: Outcome,
     /// The leader epoch of the coordinator.

@@ -7,8 +7,8 @@
 /// The maximum amount of a shared resource that a user may hold, given that it holds `held` now and that `free` is
 /// unused. All three values have the resource's unit.
 ///
-/// Changing this formula requires a new cluster version, because it also limits producer names in the replicated
-/// metadata, where all nodes must reach the same result.
+/// The formula also limits how many named producers a user may have in the replicated metadata, where all nodes must
+/// reach the same result. Changing the formula therefore requires a new cluster version.
 pub const fn user_limit(held: usize, free: usize) -> usize {
     held.saturating_add(free) / 4 * 3
 }

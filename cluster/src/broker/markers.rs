@@ -19,8 +19,9 @@ use tokio::time::{Instant, timeout};
 use crate::coordinator::Coordinators;
 use crate::forward::{Leaders, Retry};
 
-/// How long the sender retries abort markers that also raise the producer epoch. Giving up is safe: if a partition
-/// misses such a marker, it asks the coordinator later. All other markers are retried without a time limit.
+/// How long the sender retries abort markers that also raise the producer epoch. Giving up is safe, because a partition
+/// that misses such a marker later asks the coordinator about the transaction that is still open there. All other
+/// markers are retried without a time limit.
 const ABORT_WAIT: Duration = Duration::from_secs(1);
 
 /// Delivers transaction markers to partitions on any node.

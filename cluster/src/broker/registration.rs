@@ -16,8 +16,8 @@ use crate::partition::HAND_OVER_MAX;
 
 /// The pause before a metadata change is proposed to the controller again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The node checks whether it must report the log ends of leaderless partitions to the controller. This is the minimum
-/// time between two checks.
+/// The minimum time between two checks for leaderless partitions whose log end offsets this node must report to the
+/// controller.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// How often a node checks whether it must give up leaderships, for example because a log has failed.
 const RESIGN_INTERVAL: Duration = Duration::from_millis(500);
@@ -119,7 +119,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Puts the node online again each time that it was fenced.
+    /// Whenever the controller fences this node, asks the controller to put the node back online.
     async fn stay_online(self) {
         let mut metadata = self.inner.metadata.clone();
         let node_id = self.config().node_id;

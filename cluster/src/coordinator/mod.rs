@@ -97,8 +97,9 @@ impl<M: StateMachine> Coordinators<M> {
     /// partition has no leader, waits for an election.
     ///
     /// # Errors
-    /// Nothing was changed after an error from the state machine, [`Error::Overloaded`] or
-    /// [`Error::LeaderUnavailable`]. After a write error, the change may have been made.
+    /// If the state machine rejects the request, or the error is [`Error::Overloaded`] or [`Error::LeaderUnavailable`],
+    /// the request has changed nothing. After a write error such as [`Error::WriteTimeout`], the request may have taken
+    /// effect.
     pub(crate) async fn call(&self, at: &PartitionRef, call: M::Call) -> Result<M::Reply, Error> {
         if self.leaders.is_alone() {
             return self.call_once(at, call).await;
@@ -177,8 +178,9 @@ impl<M: StateMachine> Coordinators<M> {
     }
 }
 
-/// Whether this error could be spurious, coming from a replaced coordinator that lacks its successor's state. Clients
-/// do not retry after such an error, but give up their membership or their transaction.
+/// Whether a coordinator that has already been replaced could return this error wrongly, because its state is out of
+/// date. The caller must rule that out before it passes the error on, because a client that gets such an error does not
+/// retry, but abandons its group membership or its transaction.
 fn may_be_stale(error: &Error) -> bool {
     use ErrorCode::*;
     matches!(error.code(), UnknownMember | FencedMemberEpoch | OffsetChanged | TransactionNotFound | SequenceGap)

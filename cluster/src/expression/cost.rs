@@ -116,7 +116,9 @@ fn content_bytes(value: &dyn Val) -> usize {
     }
 }
 
-/// Puts a map's keys in a fixed order. A loop can exit early, so a random iteration order would make its cost vary.
+/// If a loop iterates over a map, returns the map's keys as a sorted list; any other value is returned unchanged. A
+/// loop can exit early, so with a random key order, the same filter could have a different cost each time it is
+/// evaluated on the same record.
 fn in_fixed_order<'c, 'v>(range: CowVal<'c, 'v>) -> CowVal<'c, 'v> {
     let Some(map) = range.downcast_ref::<CelMap<'v>>() else { return range };
     let mut keys = Vec::from_iter(map.inner().keys());

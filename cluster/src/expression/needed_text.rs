@@ -55,7 +55,8 @@ impl NeededText {
     }
 
     /// Whether the record's value lacks a string that the filter requires, so that the record can be skipped unparsed.
-    /// Returns false if the compared field is missing too, so that evaluation can report that error.
+    /// For `value.city == "Bern"`, this is true if the value contains `"city"` but not `Bern`. If the field name is
+    /// absent too, the result is false, so that the filter is evaluated and the missing field is reported as an error.
     fn is_missing_in(&self, value: &[u8]) -> bool {
         match self {
             Self::Text { text, names } => {

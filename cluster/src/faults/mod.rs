@@ -34,7 +34,8 @@ pub enum FaultKind {
     NodeUnresponsive,
     /// The partition's log could not be opened: it can be neither read nor written.
     PartitionOffline,
-    /// No replica that can be elected is online: the partition can be neither read nor written.
+    /// The partition has no leader, because none of the replicas that are eligible to lead it is online. It can be
+    /// neither read nor written.
     NoLeader,
     /// A write or a sync has failed: the partition can be read, but accepts no records.
     PartitionReadOnly,

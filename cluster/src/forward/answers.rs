@@ -24,7 +24,8 @@ use crate::replica_manager::PartitionRegistry;
 use crate::stored::append::{AppendReceipt, Payload};
 use crate::stored::{ReadOwner, ReadRange};
 
-/// How long the leader holds another node's long poll for a change in a partition's offsets.
+/// Another node can ask a partition's leader to respond as soon as the partition's offsets change (a long poll). The
+/// leader waits at most this long before it responds anyway.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
 /// The maximum size of one read in bytes. A single larger batch is still returned.
 const READ_BYTES_MAX: usize = 16 << 20;

@@ -95,8 +95,8 @@ pub(crate) struct Forward {
     of: PartitionRef,
     /// When the client's request times out.
     end: Instant,
-    /// After this time, the append fails instead of being forwarded again. It is slightly before `end`, so that the
-    /// client gets the error before its request times out.
+    /// After this time, the append fails instead of being forwarded again. The time is slightly before the timeout of
+    /// the client's request, so that the client still receives the error.
     deadline: Instant,
     known_partitions: Option<u32>,
     expected_offset: Option<Offset>,

@@ -59,7 +59,8 @@ pub(crate) struct LeaderAndEpoch {
 /// The backoff state for retrying one request.
 #[derive(Debug)]
 pub(crate) struct Retry {
-    /// When retrying stops. It is set only after the first attempt has failed, because that attempt may be a long poll.
+    /// The time at which retrying stops. It is set only after the first attempt has failed, because the first attempt
+    /// may be a long poll, which would otherwise use up the time allowed for retries.
     deadline: Option<Instant>,
     pause: Duration,
 }
@@ -169,8 +170,8 @@ impl Leaders {
         }
     }
 
-    /// Searches the partitions for any of the given idempotency key ids, and returns the id that it finds. Sends one
-    /// request per leader.
+    /// Asks the partitions whether they have seen any of `ids`, which are the producer ids derived from an idempotency
+    /// key. Returns an id that a partition has seen, or `None`. Each attempt sends one request per leader.
     ///
     /// # Errors
     /// As [`Leaders::call`].
@@ -218,7 +219,7 @@ impl Leaders {
     /// last stable offset has reached `visible_at`.
     ///
     /// # Errors
-    /// As [`Leaders::call`]. The call can be repeated after each error.
+    /// As [`Leaders::call`]. It is safe to retry after any error.
     pub(crate) async fn end_transaction(
         &self,
         of: &PartitionRef,
@@ -355,7 +356,8 @@ impl Leaders {
     /// version.
     ///
     /// # Errors
-    /// [`PeerError::NotMe`], [`PeerError::Malformed`]; [`PeerError::OldSession`] if the caller is fenced.
+    /// [`PeerError::NotMe`] if the request is addressed to another node, [`PeerError::Malformed`] if it cannot be
+    /// decoded, and [`PeerError::OldSession`] if the sending node is fenced or unknown.
     pub(crate) async fn receive<C: DeserializeOwned>(&self, request: &PeerRequest) -> Result<(C, Bytes), PeerError> {
         if request.to != self.own.registry.links().node() {
             return Err(PeerError::NotMe);

@@ -37,7 +37,8 @@ const NEW_LEADER_WAIT: Duration = Duration::from_secs(1);
 /// How long a request waits when a partition has no responsive leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaderWait {
-    /// Fails with [`Error::LeaderUnavailable`], after waiting up to [`NEW_LEADER_WAIT`] if the metadata names a leader.
+    /// If the metadata names a leader, the request waits up to [`NEW_LEADER_WAIT`] for that leader to respond, and then
+    /// fails with [`Error::LeaderUnavailable`]. If the metadata names no leader, the request fails immediately.
     Brief,
     /// The request waits up to 10 s for a leader to be elected and respond.
     Full,
@@ -64,8 +65,8 @@ impl Logs {
         Self { leaders, quorum, routed: Arc::default() }
     }
 
-    /// Fetches the offsets and leader epochs of partitions, with one request per leader. The end offset in
-    /// [`LogState::known_end`] covers every record that was acknowledged earlier.
+    /// Fetches the offsets and leader epochs of partitions, with one request per leader. If [`LogState::known_end`]
+    /// returns an offset, every record that was acknowledged before this call lies below that offset.
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, leader_wait: LeaderWait) -> LogStates {
         let mut states = LogStates::default();
         let mut retry = Retry::new();
@@ -265,8 +266,9 @@ impl Log {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
-    /// Identifies the log's current contents by its leader epoch and the number of times that a disk repair has
-    /// shortened it. While this value is unchanged, so is the record at each offset. `None` if it is unknown.
+    /// Returns the log's generation: its leader epoch, and the number of times that a disk repair has shortened the
+    /// log. As long as the generation stays the same, no offset is reused for a different record. Returns `None` if the
+    /// generation is unknown.
     pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             Self::Local(partition) => {

@@ -92,7 +92,8 @@ pub(crate) enum PartitionCall {
 /// The offset that a follower must have replicated before it may serve this `read_committed` read. All commit and abort
 /// markers for `range` lie below it. `None` for other isolation levels.
 ///
-/// The caller must obtain `high_watermark` no earlier than the offsets from which it computed `range`.
+/// The caller must compute `range` first and read `high_watermark` afterwards, or take both from the same snapshot of
+/// the partition's offsets.
 pub(super) fn markers_end(range: ReadRange, high_watermark: Offset) -> Option<Offset> {
     (range.isolation == Isolation::Committed).then_some(high_watermark)
 }
@@ -168,7 +169,8 @@ fn split(message: &Bytes) -> Result<(&[u8], Bytes), &'static str> {
     Ok((text, message.slice(4 + text.len()..)))
 }
 
-/// A successful response. Its value is decoded in a second step, so that the decoder of errors is compiled only once.
+/// A successful response whose JSON value has not been decoded yet. The value is decoded in a separate step, so that
+/// the code that decodes errors is compiled once, rather than once for each type of value.
 #[derive(Debug)]
 pub(crate) struct Reply {
     json: Bytes,

@@ -23,7 +23,7 @@ use crate::limits::Limit;
 use crate::partition::{PartitionOffsets, RoleChange};
 use crate::stored::{Batches as _, ReadRange};
 
-/// The polling interval for a log that its leader cannot open.
+/// While a partition's leader cannot open the partition's log, this node asks the leader again at this interval.
 const CLOSED_PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether an error from fetching a partition's offsets means that the leader cannot open the log.
@@ -134,7 +134,8 @@ impl RoutedLog {
         offsets_sender.is_some()
     }
 
-    /// An estimate of the bytes from `next` to the end, by the mean size of a record. It is never 0.
+    /// Estimates the number of bytes between offset `next` and the high watermark, using the log's mean record size.
+    /// The result is at least 1.
     pub(super) fn bytes_from(&self, next: Offset) -> u64 {
         let state = self.state();
         let estimate = u128::from(state.size_bytes) * u128::from(state.high_watermark.since(next.max(state.log_start)))

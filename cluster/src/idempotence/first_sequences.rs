@@ -14,8 +14,9 @@ use tidegate_types::ProducerSequence;
 use tidegate_types::producer_id::sequences_behind;
 use tokio::time::Instant;
 
-/// A partition remembers an unknown producer's first sequence number until the producer retries. This is the maximum
-/// number of such entries. Beyond it, the oldest entry is dropped, and its producer must retry once more.
+/// If an unknown producer starts at a sequence above 0, the partition rejects the batch once and remembers its
+/// sequence, in order to accept the retry. This is the maximum number of producers remembered in this way. Beyond it,
+/// the oldest entry is dropped, and that entry's producer must retry once more.
 const PRODUCERS_MAX: usize = 256;
 /// How long a partition waits for an unknown producer to retry its rejected first batch. After that, the batch is
 /// assumed to be abandoned.
@@ -46,8 +47,8 @@ impl LowestSequence {
 }
 
 impl FirstSequences {
-    /// Records a batch from an unknown producer. Returns whether the batch is a retry of the lowest sequence seen so
-    /// far.
+    /// Remembers the sequence of a batch from a producer for which the partition has no state. Returns whether the
+    /// batch repeats the lowest sequence seen from that producer so far, which identifies it as a retry.
     pub(crate) fn note(&self, producer: ProducerSequence, now: Instant) -> bool {
         let mut lowest = self.lowest.lock();
         let Some(known) = lowest.iter_mut().find(|known| known.is_of(producer)) else {

@@ -49,8 +49,8 @@ impl MemoryLimit {
     /// How many bytes of producer state a partition may keep, given that it now holds `used` bytes. There is no cap
     /// while the node is within its memory limit.
     ///
-    /// If the node is N bytes over, the partition must free N bytes. The partition may always keep an equal share: the
-    /// limit divided by the number of partitions with producer state.
+    /// If the node is N bytes over its limit, the partition must free N bytes, but never has to shrink below an equal
+    /// share. That share is the limit divided by the number of partitions with producer state.
     fn allowed(&self, used: usize) -> usize {
         match self.bytes_used.load(Ordering::Relaxed).saturating_sub(self.bytes_max) {
             0 => usize::MAX,

@@ -56,8 +56,8 @@ pub(crate) enum Decision {
 
 impl Decision {
     /// Adjusts the result of the sequence check for a producer that sends its batches in order on one connection. A
-    /// batch that follows a sequence gap is rejected instead of buffered, because the producer may not resend the
-    /// missing batch until it gets a response.
+    /// batch that follows a sequence gap is rejected instead of buffered, because the producer might wait for this
+    /// batch's response before it resends the missing batch.
     pub(crate) fn in_order(self, producer: ProducerSequence, first: &FirstSequences, now: Instant) -> Self {
         match self {
             Self::Buffer(gap) if gap.expected.is_some() => Self::Refuse(gap.into()),

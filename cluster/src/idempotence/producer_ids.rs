@@ -18,8 +18,9 @@ use tokio::time::timeout;
 const BLOCK: u32 = 1_000;
 /// The maximum number of attempts at a metadata change that conflicts with a concurrent change by another node.
 const ATTEMPTS_MAX: usize = 10;
-/// How long a request for a producer id waits behind other requests that are reserving a new block of ids. The request
-/// then fails with `NoController`, so that waits do not add up while the controller is down.
+/// How long a request for a producer id waits behind other requests that are reserving a new block of ids. After this
+/// time the request fails with `NoController`. Without this limit, while the controller is down, each request would
+/// wait for all the requests ahead of it to time out in turn.
 const CLAIM_WAIT: Duration = Duration::from_secs(10);
 
 /// An assigned producer id with its first epoch.

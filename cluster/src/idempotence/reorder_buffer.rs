@@ -44,12 +44,14 @@ struct BufferedAppend {
     append: Append,
     gap: SequenceGap,
     until: Instant,
-    /// Duplicate checks for the same request as the buffered append. They are processed after the append.
+    /// Queries that only ask whether the buffered append's request has already been written. They are answered after
+    /// the append has been processed.
     lookups: Vec<Append>,
 }
 
 impl BufferedAppend {
-    /// Returns the append and the duplicate checks that wait for it, so that they can rejoin the partition's queue.
+    /// Returns the buffered append, followed by the queries that are waiting to learn whether it was written, so that
+    /// all of them can rejoin the partition's append queue.
     fn release(mut self, was_buffered: bool) -> impl Iterator<Item = Append> {
         self.append.was_buffered = was_buffered;
         std::iter::once(self.append).chain(self.lookups)
@@ -97,8 +99,9 @@ impl ReorderBuffer {
         }
     }
 
-    /// Removes and returns the buffered append whose sequence (`producer`) is next in line, together with the duplicate
-    /// checks that wait for it.
+    /// Removes and returns the buffered append that has the producer id, epoch and sequence in `producer`, followed by
+    /// the queries that are waiting to learn whether that append was written. The result is empty if no such append is
+    /// buffered.
     pub(crate) fn take_next(&mut self, producer: ProducerSequence) -> Vec<Append> {
         let place = self.buffered.iter().position(|buffered| buffered.gap.producer == producer);
         place.map(|place| self.buffered.remove(place).release(false).collect()).unwrap_or_default()

@@ -64,8 +64,11 @@ impl Incoming {
         Self { length, received: 0, first: limit.empty_permit(), reserve: reserve.clone(), stage: Stage::Unreserved }
     }
 
-    /// If `most` more bytes fit into the memory limit, calls `read` and counts the bytes that `read` reports.
-    /// Otherwise, returns false, and the caller has to [`reserve`](Self::reserve).
+    /// Calls `read` and returns true if memory is available for up to `most` more bytes of the message, either within
+    /// the limit or from an earlier reservation.
+    ///
+    /// `read` returns the number of bytes that it has read. If no memory is available, returns false, and the caller
+    /// has to call [`reserve`](Self::reserve).
     pub fn try_read(&mut self, most: usize, read: impl FnOnce() -> usize) -> bool {
         match &mut self.stage {
             Stage::Unreserved if self.first.grow(most).is_ok() => {

@@ -77,8 +77,9 @@ kinds! {
 }
 
 impl LimitKind {
-    /// Whether one owner, such as a user, is limited to a part of this resource. False for resources that are held only
-    /// while the node is working, for which owners simply take turns.
+    /// Whether each owner, such as a user, may hold only a part of this resource. False for trims, threads and CPU
+    /// cores, which are held only while the node is actively working on a request. For those, waiting owners simply
+    /// take turns.
     pub(super) const fn caps_owners(self) -> bool {
         !matches!(self, Self::Trims | Self::Threads | Self::Cores)
     }

@@ -28,7 +28,8 @@ struct Inner {
     /// The size of the top-level limit, even if this is a sub-limit.
     size: usize,
     used: AtomicUsize,
-    /// The part of `used` held by work that needs more capacity before it can finish; see [`PausedPermit`].
+    /// The part of `used` that is held by tasks which cannot finish, and so cannot release it, until they get more of
+    /// this limit; see [`PausedPermit`].
     paused: AtomicUsize,
     /// The enclosing limit, if this is a sub-limit.
     parent: Option<Limit>,
@@ -241,8 +242,9 @@ impl Limit {
         self.0.paused.load(Ordering::SeqCst)
     }
 
-    /// Whether the waiter's amount would fit if everything were released except the memory of partly received messages.
-    /// If not, the waiter depends on a slow client, so later waiters may overtake it.
+    /// Whether the amount that `waiter` asks for would fit once all permits are released, other than those of messages
+    /// that clients are still sending. If it would not fit, the waiter depends on a possibly slow client, so later
+    /// waiters may overtake it.
     fn fits_beside_paused(&self, waiter: &Waiter) -> bool {
         self.levels().all(|level| {
             let size = if level.0.parent.is_some() { user_limit(0, level.0.size) } else { level.0.size };
@@ -488,9 +490,9 @@ impl Permits {
     /// only if the permit is available immediately.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] at the deadline. [`Error::Internal`] if the work already holds a permit of this kind or a
-    /// later kind. The order of kinds is checked even when the limit is free, so that any test of the caller finds the
-    /// mistake.
+    /// [`Error::Overloaded`] at the deadline. [`Error::Internal`] if the work already holds a permit of the same
+    /// [`LimitKind`] as `limit`, or of a kind that is declared later, because waiting could then deadlock. This is
+    /// checked even when no wait is needed, so that any test of the caller finds the mistake.
     pub async fn wait(&mut self, limit: &Limit, amount: usize, deadline: Instant) -> Result<(), Error> {
         let wanted = limit.0.kind;
         if let Some(held) = self.last_kind().filter(|held| *held >= wanted) {

@@ -27,8 +27,10 @@ pub trait ControllerHandle: Send + Sync + fmt::Debug {
     /// Responds to another node's request about the metadata or the members.
     fn answer(self: Arc<Self>, request: &PeerRequest) -> BoxFuture<'_, Result<Bytes, PeerError>>;
 
-    /// Reports that this node has registered, so its metadata has caught up with a controller's. The node then starts
-    /// to renew other nodes' leases, and to raise its store generation.
+    /// Reports that this node has registered with the controller, which implies that its metadata has caught up.
+    ///
+    /// The node then starts to grant other nodes' lease renewals. It also starts to increment its store generation, a
+    /// counter on disk that lets the other voters detect a metadata store restored from an older copy.
     fn note_registration(self: Arc<Self>);
 
     /// Waits up to 500 ms until all online nodes have metadata `version`. Returns whether they have it.

@@ -30,7 +30,8 @@ pub struct NodeReport {
 /// The health reports of the nodes whose heartbeats reach the controller.
 pub type Reports = BTreeMap<NodeId, NodeReport>;
 
-/// The online nodes that cannot reach `node`, or that `node` cannot reach, although both reach the controller.
+/// The online nodes that have a broken link with `node`: they cannot reach `node`, or `node` cannot reach them. A link
+/// counts only if the controller has health reports from both of its ends.
 pub(crate) fn cut_from(reports: &Reports, node: NodeId, is_online: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
     let Some(own) = reports.get(&node) else { return BTreeSet::new() };
     let is_cut =

@@ -16,8 +16,9 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const SAMPLES_MAX: usize = 720;
 /// The number of recent samples that are averaged to get the current rates.
 const RECENT: usize = 6;
-/// The maximum number of topics that an older throughput sample keeps. The same limit applies to groups and to
-/// topic-group pairs. Only the largest values are kept, which limits the history to about 80 MiB.
+/// The maximum number of topics kept in a throughput sample once it is no longer among the `RECENT` newest samples. The
+/// same limit applies to groups and to topic-group pairs. The entries with the largest values are kept. This limits the
+/// history to about 80 MiB.
 const ENTRIES_MAX: usize = 1_000;
 /// Rates are capped at this value, so that adding other nodes' rates cannot overflow to infinity.
 const RATE_MAX: f32 = 1e15;
@@ -74,7 +75,7 @@ pub struct TopicReaders {
 /// For each topic, the total offsets and lag of each consumer group that has committed offsets in it.
 pub(crate) type Readers = BTreeMap<TopicId, BTreeMap<GroupId, GroupReading>>;
 
-/// A group, restricted to the topics that the caller is permitted to see.
+/// Selects the statistics of one consumer group, limited to the topics that the caller is permitted to see.
 #[derive(Debug)]
 pub(crate) struct GroupView {
     pub(crate) group: GroupId,

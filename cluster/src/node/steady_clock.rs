@@ -23,7 +23,8 @@ const REPORT_LIFETIME: Duration = Duration::from_hours(24);
 /// For this long after the clock jumps forward, the jump is subtracted when the age of data is computed, so that the
 /// data does not expire early.
 const STEP_MEMORY: Duration = Duration::from_hours(30 * 24);
-/// Nothing expires by age for this long after startup, so that NTP has time to correct the clock.
+/// The group and transaction coordinators expire nothing by age for this long after startup, so that NTP has time to
+/// correct the clock.
 const START_GRACE: Duration = Duration::from_mins(10);
 
 /// Bounds on the true time, as offsets in ms from the monotonic clock.
@@ -44,7 +45,8 @@ pub struct SteadyClock {
 #[derive(Debug)]
 struct State {
     updated_at: Duration,
-    /// The system clock's latest offset from the monotonic clock, and the time since which it has had that offset.
+    /// The latest measured difference between the system clock and the monotonic clock, in ms. `system_since` is the
+    /// time since which the clocks have had this difference.
     system: i64,
     system_since: Duration,
     /// The last trusted offset of the system clock from the monotonic clock. After a clock jump, this field keeps its
@@ -186,8 +188,9 @@ impl Clock for SteadyClock {
         self.system.monotonic()
     }
 
-    /// The current time for partition logs. A jump of the system clock shows up here without the usual delay, because
-    /// logs compensate for jumps by adjusting their records' arrival times.
+    /// The current time for partition logs. Elsewhere, a jump of the system clock is trusted only after a waiting
+    /// period. That period does not apply here, because logs compensate for jumps by adjusting their records' arrival
+    /// times.
     fn moment(&self) -> Moment {
         self.read(|state, now| Moment {
             wall: ClockBounds { latest: state.latest_for_logs, ..state.agreed }.limit(now),

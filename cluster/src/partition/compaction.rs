@@ -29,8 +29,9 @@ impl Partition {
 
     /// Compacts the log. Once polled, the compaction runs until it completes or the partition is closed.
     ///
-    /// Before tombstones are removed from a segment, `announce` is called with the last such tombstone, so that the
-    /// other nodes learn of the removal. If `announce` returns false, the compaction is cancelled.
+    /// Before a compacted segment that omits tombstones replaces the original segments, `announce` is called with the
+    /// last tombstone that it omits, so that the other nodes learn of the removal. If `announce` returns false, the
+    /// compaction is cancelled.
     pub(crate) async fn compact<F: Future<Output = bool>>(
         self: &Arc<Self>,
         run: CompactionRun,

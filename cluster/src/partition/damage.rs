@@ -27,9 +27,9 @@ impl Partition {
     /// checked for damage.
     ///
     /// # Errors
-    /// As [`read()`]. [`Error::is_damage`] tells whether another replica has to be asked.
-    /// [`Error::LeaderUnavailable`] if the log has lost the range, because a repair or a truncation shortens the log
-    /// before the partition's offsets are updated.
+    /// As [`read()`]. If [`Error::is_damage`] is true for the error, the records have to be read from another replica.
+    /// [`Error::LeaderUnavailable`] if the log no longer contains the requested range. That can happen because a repair
+    /// or a truncation shortens the log before the partition's offsets are updated.
     pub(crate) async fn read<T: Batches>(
         &self,
         range: ReadRange,

@@ -57,7 +57,8 @@ impl DirectoryTasks {
         self.closing.run_until_cancelled(wait).await
     }
 
-    /// Ends compaction, and gives up deletions that still wait for their delay.
+    /// Stops the running compaction, and cancels the file deletions that are still waiting for `file.delete.delay.ms`
+    /// to pass.
     pub(super) fn cancel(&self) {
         self.stop_compaction.store(true, Ordering::Relaxed);
         self.closing.cancel();

@@ -272,7 +272,8 @@ impl LogTask {
         })
     }
 
-    /// Lets the followers copy the records up to `end`. The high watermark still waits for this log's sync.
+    /// Lets the followers copy the records up to `end`, which the leader has written but not yet synced. The high
+    /// watermark does not pass these records until the leader's sync has finished.
     fn offer(&mut self, end: Option<Offset>) {
         self.written = None;
         if let Some(end) = end {
@@ -385,7 +386,8 @@ impl LogTask {
         self.memory.update(log.producers(), instant);
     }
 
-    /// When the idle task must wake up for a sync, a buffered append, a repair, or producer expiry.
+    /// When the idle log task must next wake up: to sync the log, to time out an out-of-order append, to attempt a
+    /// repair, or to drop expired producer state.
     fn next_wake_up(&self, log: &PartitionLog) -> Option<Instant> {
         let flush_at = self.flush_at.filter(|_| log.is_writable());
         [flush_at, self.leader.next_due(), self.memory.next_check(), self.faults.repair_at()]

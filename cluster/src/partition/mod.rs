@@ -97,8 +97,9 @@ pub(crate) struct Partition {
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
     first_sequences: FirstSequences,
-    /// The highest partition count of the topic that any idempotency key lookup (`find_key`) has seen. A lookup with a
-    /// higher count must first wait for the write in progress, which may contain the key.
+    /// The highest partition count of the topic that has been passed to an idempotency key lookup (`find_key`). A
+    /// lookup with a higher count first waits for the disk write in progress, because that write may have been accepted
+    /// before the topic gained partitions, and may contain the key.
     checked_partitions: AtomicU32,
     context: PartitionContext,
     tasks: DirectoryTasks,
@@ -324,14 +325,15 @@ impl Partition {
         })
     }
 
-    /// Looks for an earlier copy of the request with these producer sequences. The lookup goes through the append
-    /// queue, so it also finds a copy that is still being written. The lookup then returns once that copy is
-    /// acknowledged.
+    /// Checks whether a request with these producer sequences has already been appended, and returns its receipt. The
+    /// lookup goes through the append queue, so it also finds a request that is still being written. In that case, the
+    /// lookup returns once that request is acknowledged.
     ///
     /// Returns `None` if the partition does not have the whole request.
     ///
     /// # Errors
-    /// The errors that an append with these sequences would get, or the error from writing the copy.
+    /// The errors that an append with these sequences would get, or the error with which the earlier request's write
+    /// failed.
     pub(crate) async fn find_duplicate(&self, sequences: BatchSequences) -> Result<Option<AppendReceipt>, Error> {
         let slot = self.slot(
             vec![self.queue.bytes.admit(size_of_val(sequences.as_slice()))?, self.queue.requests.admit(1)?].into(),
@@ -345,8 +347,9 @@ impl Partition {
     /// Searches this partition for any of the idempotency key ids in `ids`, and returns the id that it finds. This
     /// node's metadata must already show `partition_count` partitions for the topic.
     ///
-    /// After the search, delayed requests that were routed with fewer partitions are rejected with
-    /// [`Error::PartitionsAdded`]. A key that was not found therefore cannot appear later.
+    /// After the search, a delayed produce request that chose its partition when the topic had fewer than
+    /// `partition_count` partitions is rejected with [`Error::PartitionsAdded`]. Such a request therefore cannot add a
+    /// key that the search did not find.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not acknowledged yet.

@@ -18,7 +18,8 @@ use crate::limits::{Limit, LimitKind, Permits};
 
 impl Partition {
     /// Waits for this partition's turn to delete its oldest records (a trim). A node runs one trim at a time, because
-    /// the log start offsets of all partitions are stored in one file. `trims` is the limit in which the caller queues.
+    /// the log start offsets of all partitions are stored in one file. `trims` is the semaphore on which the caller
+    /// waits for that turn.
     ///
     /// # Errors
     /// [`Error::Overloaded`] at the deadline.

@@ -133,9 +133,9 @@ impl WriteBatch {
         self.batches.extend(self.shared.take().map(BatchBuilder::finish));
     }
 
-    /// Chooses which thread runs this write, and whether the next write may start while this one is being synced.
-    /// Writes overlap only if this one has at least `OVERLAP_BYTES_MIN` bytes and `synced` is given. `synced` is then
-    /// notified when the sync finishes.
+    /// Chooses which thread runs this write, and whether the next write may start while this one is being synced. That
+    /// overlap is allowed only if this write has at least `OVERLAP_BYTES_MIN` bytes and the caller passes a notifier in
+    /// `synced`. The notifier is then signalled when the sync finishes.
     pub(super) fn mode(&self, log: &PartitionLog, synced: Option<&Arc<Notify>>) -> WriteMode {
         if self.config.compression.is_none() && log.is_quick_append(self.bytes as u64, self.end, self.epoch) {
             return WriteMode::Quick;

@@ -29,7 +29,9 @@ pub enum MessageError {
     #[error("the message from another node is truncated")]
     Truncated,
     /// The message has an unknown version.
-    #[error("the message is of version {0}; this node speaks version {VERSION}")]
+    #[error(
+        "the message from another node has protocol version {0}, but the receiving node supports only version {VERSION}"
+    )]
     Version(u8),
     /// The length of the message's JSON header, given in bytes, exceeds the maximum.
     #[error("cannot decode another node's message: its header of {0} bytes is too long")]
@@ -128,7 +130,10 @@ pub enum PeerError {
     )]
     UnknownStore,
     /// The replication session has been superseded, or the receiver's metadata does not show the sender as online.
-    #[error("the replication session is stale, the sending node is not online, or the receiving node is stopping")]
+    #[error(
+        "the request was rejected for one of these reasons: its replication session is stale, the receiving node does \
+         not consider the sending node online, or the receiving node is stopping"
+    )]
     OldSession,
     /// The receiving node does not know this request type.
     #[error("unknown request kind; the receiving node may run an older release")]

@@ -62,7 +62,8 @@ pub(crate) struct Exchange {
 /// Flow-control credit: how many bytes of batches the follower can accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Credit {
-    /// The bytes that the follower has received in this session. A restarted leader resumes counting from here.
+    /// The number of bytes of batches that the follower has received in this replication session. If the leader's own
+    /// count of sent bytes is lower, as after a restart, the leader raises its count to this value.
     pub(crate) received: u64,
     /// The bytes that the leader may send beyond `received`.
     pub(crate) window: u64,

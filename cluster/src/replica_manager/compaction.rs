@@ -73,8 +73,8 @@ impl PartitionRegistry {
         dirty.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
-    /// Compacts one log, keeping the tombstones at or after `tombstones_from`. See [`Partition::compact`] for
-    /// `announce`.
+    /// Compacts one log, keeping the tombstones at or after the offset `tombstones_from`. `announce` is called before
+    /// other tombstones are removed, and can cancel the compaction; see [`Partition::compact`].
     pub(crate) async fn compact<F: Future<Output = bool>>(
         &self,
         candidate: &Candidate,

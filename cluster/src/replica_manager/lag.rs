@@ -12,7 +12,8 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct ReplicaLag(HashMap<PartitionId, LagSample>);
 
-/// An earlier end offset of the leader's log. A follower has yet to reach it, so it shows the follower's lag in time.
+/// A sampled end offset of the leader's log that the slowest follower has not reached yet. The age of the sample is the
+/// replication lag, measured in time.
 #[derive(Debug, Clone, Copy)]
 struct LagSample {
     end: Offset,

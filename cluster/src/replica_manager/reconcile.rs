@@ -299,7 +299,8 @@ impl PartitionRegistry {
         self.insert(vec![TopicSlots { topic: Arc::clone(topic), slots: Slots::from([(index, slot)]) }]).await;
     }
 
-    /// Closes partitions that were deleted or moved to other nodes, and takes their files out of use.
+    /// Closes partitions that were deleted or moved to other nodes, and renames their directories so that they can be
+    /// deleted.
     async fn retire_partitions(&self, topic: &Topic, slots: &Slots) -> Vec<RetiredLog> {
         let ids: Vec<_> =
             slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
@@ -313,7 +314,7 @@ impl PartitionRegistry {
         self.retire_logs(ids).await
     }
 
-    /// Takes the files of closed partitions out of use, and removes their entries in the checkpoints.
+    /// Removes the checkpoint entries of closed partitions, and renames their directories so that they can be deleted.
     pub(super) async fn retire_logs(&self, ids: Vec<TopicPartition>) -> Vec<RetiredLog> {
         self.until_checkpoint_is_written().await;
 

@@ -73,7 +73,8 @@ pub(super) struct OpenTopic {
     /// Whether `slots` contains exactly the replicas that the metadata assigns to this node.
     pub(super) is_reconciled: bool,
     pub(super) counts: Counts,
-    /// Records without a key, counted to spread them over the partitions.
+    /// The number of records without a key that have been assigned a partition. The count is used to spread such
+    /// records over the partitions.
     pub(super) keyless_records: AtomicU32,
 }
 
@@ -284,7 +285,8 @@ impl PartitionRegistry {
         let _ = self.version.subscribe().wait_for(|current| *current >= version).await;
     }
 
-    /// Adds records and bytes sent to a reader to the topic's traffic metrics, even if this node has no replica.
+    /// Updates the topic's traffic metrics with the number of records and bytes that were sent to a reader. They are
+    /// counted even if this node has no replica of the topic.
     pub(crate) fn count_read(&self, topic: TopicId, records: u64, bytes: u64) {
         if let Some(open) = self.topics.load().get(&topic) {
             open.counts.read(records, bytes);
@@ -321,7 +323,8 @@ impl PartitionRegistry {
         slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect()
     }
 
-    /// The partitions found at startup to have lost previously readable records; `None` once the controller was told.
+    /// The partitions that were found at startup to have lost records that were readable before. `None` once these
+    /// partitions have been reported to the controller.
     pub(crate) fn unreported_losses(&self) -> parking_lot::MutexGuard<'_, Option<Vec<PartitionId>>> {
         self.lost.lock()
     }

@@ -56,7 +56,8 @@ pub(super) async fn remove_now(logs: impl IntoIterator<Item = RetiredLog, IntoIt
     }
 }
 
-/// Removes the logs of reassigned replicas gradually. `mutex` limits the node to one log at a time.
+/// Removes the logs of reassigned replicas gradually, with a pause after each log. `mutex` is held throughout, so that
+/// calls that share it remove only one log at a time.
 pub(super) async fn remove_slowly(logs: Vec<RetiredLog>, mutex: Arc<Mutex<()>>) {
     sleep(READERS_TIME).await;
     let _guard = mutex.lock().await;

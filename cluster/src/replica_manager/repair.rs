@@ -27,8 +27,9 @@ use crate::stored::blocking;
 const SCAN_STEP_BYTES: usize = 1 << 20;
 
 impl PartitionRegistry {
-    /// Closes each damaged replica whose partition is led by another node. Some closed replicas must be kept for now,
-    /// because the controller may still rely on their records. Returns those replicas with their leader epochs.
+    /// Closes each damaged replica whose partition is led by another node. Returns the closed replicas that cannot be
+    /// discarded yet, because the controller may still rely on their records. Each is returned with its partition's
+    /// current leader epoch.
     pub(crate) async fn close_damaged(&self) -> Vec<(PartitionId, LeaderEpoch)> {
         let mut closed = Vec::new();
         for id in self.faults.partitions_with(FaultKind::ReplicaDamaged) {

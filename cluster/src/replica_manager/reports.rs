@@ -14,8 +14,9 @@ const REPORTS_MAX: usize = 2_000;
 const VERIFIED_AT_ONCE: usize = 16;
 
 impl PartitionRegistry {
-    /// Returns the log ends that the controller still needs for elections ([`PartitionRegistry::missing_reports`]).
-    /// Each log's last batch is verified first, because the leader epoch list has no checksum.
+    /// Returns the log ends that the controller still needs for elections ([`PartitionRegistry::missing_reports`]). A
+    /// reported leader epoch comes from the log's list of leader epochs, which has no checksum. To detect damage, each
+    /// log's last batch is therefore verified first.
     pub(crate) async fn verified_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         let with_records =
             self.missing_reports(image).into_iter().filter(|it| it.log_end.is_some_and(|log_end| log_end.end > 0));

@@ -22,7 +22,7 @@ use crate::peer::replication::{
 /// The maximum number of background reads per session, including finished reads whose results are not sent yet.
 const BACKGROUND_READS_MAX: usize = 4;
 
-/// The local state of the partition that a follower's request names.
+/// Whether the partition that a follower asks for is open on this node, is still being opened, or is missing.
 pub(super) enum TargetPartition {
     Open(Arc<Partition>),
     /// The node is still opening new logs. The follower is not told to retry until those logs are open, because retries
@@ -71,8 +71,8 @@ impl PendingReads {
         (can_read || !self.finished.is_empty()) && self.sent_bytes < self.credit
     }
 
-    /// Takes the next request to serve. Finished reads come first, so that no new read starts while their results hold
-    /// memory.
+    /// Takes the next request to serve. Requests whose log read has finished come first, so that no new read starts
+    /// while the results of finished reads still hold memory.
     fn pop(&mut self) -> Option<Ready> {
         self.finished.pop_front().or_else(|| self.calls.pop_front())
     }

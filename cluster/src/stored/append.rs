@@ -109,8 +109,8 @@ pub struct AppendReceipt {
 }
 
 impl AppendReceipt {
-    /// Updates `key_window_ms`, the time for which the partition remembers idempotency keys, because any write may
-    /// shorten that time. Does nothing if the request has no idempotency key.
+    /// Sets `key_window_ms` to the time for which the partition now remembers idempotency keys. The value has to be
+    /// refreshed because any write may shorten that time. Does nothing if the request has no idempotency key.
     #[must_use]
     pub(crate) fn with_key_window(self, window_ms: impl FnOnce() -> i64) -> Self {
         Self { key_window_ms: self.key_window_ms.map(|_| window_ms()), ..self }
@@ -175,7 +175,8 @@ pub(crate) struct Append {
     pub(crate) payload: Option<Payload>,
     /// The size of the payload.
     pub(crate) bytes: usize,
-    /// Whether the append has already waited in vain for its producer's earlier sequences, and must not wait again.
+    /// Whether the append was already held back once to wait for its producer's batches with lower sequence numbers,
+    /// which did not arrive. Such an append must not wait again.
     pub(crate) was_buffered: bool,
     /// Whether the producer sends all its batches for this partition on one connection, so that they arrive in order.
     pub(crate) is_in_order: bool,

@@ -27,8 +27,9 @@ pub(crate) enum ReadOwner {
 }
 
 impl ReadOwner {
-    /// Returns the queue in which this owner's disk reads wait for a thread. Clients' queues are keyed by memory
-    /// address, so they cannot collide with the built-in queues 0 and 1.
+    /// Returns the queue in which this owner's disk reads wait for a thread. Each queue has a numeric key: 0 for the
+    /// node's own reads, 1 for offset lookups (subdivided by partition), and [`Limit::owner_key`] for a client user. A
+    /// user's key is a memory address, so it is never 0 or 1.
     fn sub_limit(self) -> Limit {
         match self {
             Self::Node => THREADS.get().class_limit(0),

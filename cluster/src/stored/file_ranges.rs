@@ -10,8 +10,8 @@ use crate::limits::Limit;
 
 /// The size below which copying a file range is cheaper than sending it with its own `sendfile` call.
 const SMALL_RANGE_BYTES: u64 = 32 << 10;
-/// The number of file ranges up to which `sendfile` is preferred even for small ranges. Copying them into memory
-/// instead takes about as long as this many `sendfile` calls.
+/// Up to this number of file ranges, `sendfile` is used even if the ranges are small, because copying the ranges into
+/// memory would take about as long as this many `sendfile` calls.
 const FEW_RANGES: u64 = 4;
 
 /// Whole record batches as byte ranges of open segment files, so that they can be sent without copying. Cheap to clone.
@@ -27,9 +27,11 @@ impl FileRanges {
         Self { ranges: ranges.into(), bytes }
     }
 
-    /// These ranges keep sealed segment files open. Counts those files against the open-file `limit`, and returns their
-    /// number. They stay counted until the ranges are dropped. The count is capped at half the limit, so that any read
-    /// fits on an idle node.
+    /// Counts the sealed segment files that these ranges keep open against the open-file `limit`, until the ranges are
+    /// dropped.
+    ///
+    /// Returns the number of those files. At most half of the node's limit is charged, however many files there are, so
+    /// that any read can be admitted on an idle node.
     ///
     /// # Errors
     /// [`Error::Overloaded`].

@@ -39,8 +39,8 @@ impl PartitionChanges {
         self.idle.push(Watcher { index, offsets });
     }
 
-    /// Waits for the next change. Cancel safe. Closed partitions are reported once; without partitions it waits for
-    /// ever.
+    /// Waits for the next change. Cancel safe. A closed partition is reported only once. If no partitions are being
+    /// watched, the call never returns.
     pub(super) async fn next(&mut self) -> Change {
         let watched = self.watched.get_or_insert_default();
         watched.extend(self.idle.drain(..).map(|mut watcher| {

@@ -21,7 +21,8 @@ const BYTES_MAX: usize = 64 << 20;
 /// The decoded, committed records in one offset range of a log.
 #[derive(Debug)]
 pub(crate) struct Chunk {
-    /// The offsets that this cache entry covers. Those without a record were transaction markers, aborted or compacted.
+    /// The offsets that this cache entry covers. An offset has no record in the entry if it belongs to a transaction
+    /// marker or an aborted transaction, or if compaction has removed its record.
     pub(crate) offsets: Range<Offset>,
     batches: Vec<Records>,
     places: Vec<Place>,
@@ -143,8 +144,8 @@ impl Chunks {
         }
     }
 
-    /// Drops a cached range of records that no queue worker will need soon. The range's size still counts against the
-    /// cache's limit until the range would have been evicted.
+    /// Drops a cached range of records that no queue worker will need soon. The range keeps its place in the eviction
+    /// order, and its size counts against the cache's limit until eviction reaches that place.
     pub(crate) fn forget(&self, log: LogVersion, end: Offset) {
         let Self(kept) = self;
         kept.lock().chunks.get_mut(&log).and_then(|chunks| chunks.remove(&end));

@@ -15,7 +15,8 @@ use crate::partition::PartitionOffsets;
 pub enum ReadBound {
     /// All acknowledged records, including those in open and aborted transactions.
     HighWatermark,
-    /// Records below the first open transaction, without aborted ones. Markers may be left out.
+    /// The records before the first open transaction, except those of aborted transactions. Transaction markers may be
+    /// left out.
     LastStable,
     /// All records that the leader has written, for followers and coordinators. They may be lost in a crash.
     LogEnd,
@@ -53,16 +54,16 @@ impl ReadBound {
 /// How much one read returns, and how long it waits for data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchLimits {
-    /// Bytes of stored batches to return, at most. The last batch may exceed this limit, so that a read can always
-    /// return at least one batch.
+    /// The limit on the bytes of stored batches to return. The last batch may take the total over this limit, so that a
+    /// read can always return at least one batch.
     pub max_bytes: usize,
     /// Bytes of stored batches to wait for, in all partitions together.
     pub min_bytes: usize,
     /// The maximum time to wait for `min_bytes`.
     pub max_wait: Duration,
-    /// The maximum number of offsets that the caller wants from each partition. Batches beyond that many offsets are
-    /// normally dropped. They are kept if the wanted offsets have no batch or include a transaction marker, because the
-    /// caller would otherwise get too few records.
+    /// The maximum number of offsets that the caller wants from each partition, counted from the start of the read.
+    /// Batches after this range of offsets are normally not returned. They are returned if the range contains no batch
+    /// or contains a transaction marker, because the caller would otherwise get too few records.
     pub max_offsets: Option<u64>,
 }
 

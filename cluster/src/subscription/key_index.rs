@@ -125,8 +125,8 @@ impl KeyIndex {
         self.latest.len()
     }
 
-    /// The offsets of each key's latest record, starting at `from`, up to [`LIST_OFFSETS_MAX`]. Their memory counts
-    /// against `lists`.
+    /// Lists the offset of each key's latest record in ascending order, omitting offsets below `from`. The list has at
+    /// most [`LIST_OFFSETS_MAX`] entries, and its memory counts against the `lists` limit.
     ///
     /// # Errors
     /// [`Error::Overloaded`].

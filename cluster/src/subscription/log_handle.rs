@@ -155,8 +155,8 @@ impl LogHandle {
     /// The offset at which a reader resumes. It is below the reader's position if the log has since been truncated.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the position has a newer leader epoch than this node knows, or [`Error::Cursor`]
-    /// if, in addition, there is no other node that could know that epoch.
+    /// If the position has a newer leader epoch than this node knows: [`Error::LeaderUnavailable`] if another node
+    /// could know that epoch, and [`Error::Cursor`] otherwise.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
         if self.partition.is_behind(Seen::Epoch(position.epoch)) {
             self.readable()?;
@@ -199,8 +199,8 @@ impl LogHandle {
     /// report the gap.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] for an offset after the log's end, [`Error::LeaderUnavailable`] if the position
-    /// depends on an unknown end, or a disk error.
+    /// [`Error::OffsetOutOfRange`] for an offset after the log's end; [`Error::LeaderUnavailable`] if the result
+    /// depends on a high watermark that the leader has not established yet; or a disk error.
     pub async fn resolve(&self, position: StartPosition) -> Result<Offset, Error> {
         self.readable()?;
         match resolve(&self.partition, position, OffsetReset::Error, self.version.bound, self.context.clock.wall())

@@ -106,8 +106,9 @@ impl Subscription {
         })
     }
 
-    /// Uses the current offsets to choose which partition is read first, so that the choice varies between requests. If
-    /// every request started with the same partition, a backlog there would starve the others.
+    /// Chooses the partition that is read first from a hash of the subscription's read positions, so that the choice
+    /// varies between requests. If every request started with the same partition, a backlog in that partition would
+    /// starve the others.
     pub(crate) fn begin_by_offsets(mut self) -> Self {
         let mut hasher = DefaultHasher::new();
         for cursor in &self.cursors {
@@ -161,8 +162,9 @@ impl Subscription {
         Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.bound, self.cursors[0].partition.offsets())))
     }
 
-    /// Reads once, and returns one entry for each partition: first those that were read, in turn, then the others
-    /// without batches. If the node is stopping, none was read.
+    /// Reads once, and returns one entry for each partition. The partitions that were read come first, in the order of
+    /// reading. The entries of the other partitions follow and have no batches. If the node is stopping, no partition
+    /// is read.
     ///
     /// # Errors
     /// As [`Subscription::next`], without [`Error::Draining`].

@@ -107,8 +107,8 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
 }
 
 impl StartPosition {
-    /// Returns the offset that a reader must already have reached if it asks for this start position. A leader whose
-    /// log ends before that offset is stale.
+    /// Returns how far the reader is known to have read: the offset if this start position is an explicit offset, and
+    /// nothing otherwise. A leader whose log ends before that offset is stale.
     pub(crate) fn seen(self) -> Seen {
         if let Self::Offset(offset) = self { Seen::Offset(offset) } else { Seen::Nothing }
     }
@@ -118,7 +118,8 @@ impl StartPosition {
 ///
 /// # Errors
 /// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`];
-/// [`Error::LeaderUnavailable`] if the position depends on an end that the leader does not know; or a disk error.
+/// [`Error::LeaderUnavailable`] if the result depends on a high watermark that the leader has not established yet; or a
+/// disk error.
 pub(crate) async fn resolve(
     partition: &Log,
     position: StartPosition,

@@ -1284,7 +1284,7 @@ class QueueTotals(TypedDict):
 
 
 class QueuedRecord(TypedDict):
-    'A record of a queue, with exactly one of `value`, `text`, `base64`, `tombstone` and, on a socket, `omitted`. A dead letter appears with the topic, partition, offset, timestamp and id of its original.'
+    'A record of a queue. It has exactly one of the fields `value`, `text`, `base64`, `tombstone` and `omitted`; `omitted` occurs only on a WebSocket. A dead letter is shown with the topic, partition, offset, timestamp and id of the original record that failed.'
 
     base64: NotRequired[str]
     dead_letter_offset: NotRequired[int]
@@ -1576,7 +1576,7 @@ class SignInMethods(TypedDict):
 
 
 class SignInProvider(TypedDict):
-    'An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it to `createSession`.'
+    'An OpenID provider. A web page obtains an access token from the provider, using the authorization code flow with PKCE (RFC 7636), and sends that token to `createSession`.'
 
     client_id: str
     issuer: str
@@ -1825,7 +1825,7 @@ class TransactionPartition(TypedDict):
 
 
 class TransactionQueue(TypedDict):
-    'The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. Retrying a committed transaction without an idempotency key fails in the same way.'
+    'The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. The same error is returned if a transaction that has already committed is retried without an idempotency key.'
 
     ack: list[str]
     name: str
@@ -1876,7 +1876,7 @@ class UsageList(TypedDict):
 
 
 class UserDetail(TypedDict):
-    'A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate need no entry.'
+    'A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate do not have to be stored in the cluster.'
 
     created_at: int
     groups: list[str]

@@ -513,7 +513,7 @@ export type FailedLoginsItem = {
 
 /** The addresses with recent failed logins. */
 export type FailedLoginsList = {
-  /** The addresses, the one with the most failures first. */
+  /** The client addresses with failed logins, in descending order of their number of failures. */
   items: Array<FailedLoginsItem>;
 };
 
@@ -724,7 +724,7 @@ export type GroupHistory = {
    * least lag have only recent samples.
    */
   samples: Array<GroupRates>;
-  /** How long the group has been lagging without committing, in seconds; at most an hour. */
+  /** How long the group has been lagging without committing, in seconds. The value is capped at one hour. */
   stalled_seconds: number;
 };
 
@@ -851,7 +851,7 @@ export type GroupStatsItem = {
   lag_seconds?: number;
   /** The number of members. */
   member_count: number;
-  /** How long the group has been lagging without committing, in seconds; at most an hour. */
+  /** How long the group has been lagging without committing, in seconds. The value is capped at one hour. */
   stalled_seconds: number;
   /** `empty`, `reconciling` (partitions are moving between members) or `stable`. */
   state: string;
@@ -1080,9 +1080,9 @@ export type LimitsResponse = {
   max_bytes: number;
   /** Maximum `max_wait_ms` of a fetch, in ms. */
   max_wait_ms: number;
-  /** Maximum size of the requests that wait for one partition, in bytes. */
+  /** Maximum size of the requests that are queued for one partition, in bytes. */
   partition_in_flight_bytes: number;
-  /** Maximum number of requests that wait for one partition. */
+  /** Maximum number of requests that are queued for one partition. */
   partition_in_flight_requests: number;
   /** Maximum number of partitions on the node, in all topics together. Each partition needs an open file. */
   partitions: number;
@@ -1888,7 +1888,10 @@ export type QueuePush = {
   max_records: number;
   /** The timeout for one push request, in ms. */
   timeout_ms: number;
-  /** The URL. Its path can contain a secret, so it is truncated unless the caller has `describe_configs`. */
+  /**
+   * The URL of the webhook endpoint. The path can contain a secret, so it is replaced with `…` unless the caller
+   * has `describe_configs` on the queue.
+   */
   url: string;
 };
 
@@ -1912,7 +1915,10 @@ export type QueuePushStatus = {
 export type QueueSeekPosition = {
   /** The first offset that the queue has not read yet. */
   next_offset: number;
-  /** The offsets below `next_offset` that are also to be delivered, in ascending order. */
+  /**
+   * Offset ranges below `next_offset` that the queue must deliver in addition to the records from `next_offset` on.
+   * List the ranges in ascending order.
+   */
   open?: Array<QueueSeekRange>;
   /** The partition. */
   partition: number;
@@ -1969,8 +1975,8 @@ export type QueueSettingsRequest = {
    */
   runs_as?: string;
   /**
-   * The topics that the queue reads. If a topic is removed from the list, the queue skips that topic's records that
-   * still await delivery or acknowledgement.
+   * The topics that the queue reads. If a topic is removed from the list, the queue skips any records from that
+   * topic that still await delivery or acknowledgement.
    */
   topics?: Array<string>;
 };
@@ -2087,8 +2093,9 @@ export type QueueTotals = {
 };
 
 /**
- * A record of a queue, with exactly one of `value`, `text`, `base64`, `tombstone` and, on a socket, `omitted`. A
- * dead letter appears with the topic, partition, offset, timestamp and id of its original.
+ * A record of a queue. It has exactly one of the fields `value`, `text`, `base64`, `tombstone` and `omitted`;
+ * `omitted` occurs only on a WebSocket. A dead letter is shown with the topic, partition, offset, timestamp and id
+ * of the original record that failed.
  */
 export type QueuedRecord = {
   /** The value, as base64. */
@@ -2177,7 +2184,10 @@ export type QuorumMember = {
 
 /** A user's rate limits, which apply to all of the user's credentials combined. */
 export type Quota = {
-  /** `User:NAME`, or `User:*` for the default, which applies to each user without a quota except super users. */
+  /**
+   * `User:NAME`, or `User:*` for the default quota. The default applies to each user that has no quota of its own
+   * and is not a super user.
+   */
   principal: string;
   rate: Rate;
 };
@@ -2431,7 +2441,7 @@ export type SearchPage = {
   ranges: Array<UnsearchedRange>;
   /** The records, in offset order within each partition. Partitions are merged by timestamp. */
   records: Array<FetchedRecord>;
-  /** The number of records that this response covers, whether or not they match. */
+  /** The number of records that were searched for this response, whether or not they match. */
   scanned_records: number;
   /**
    * Why the search stopped: `end` if all offsets were searched, `limit` if the response is full, or `budget` if the
@@ -2506,8 +2516,8 @@ export type SeekPosition = {
 /** The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`. */
 export type SeekQueue = {
   /**
-   * Seek to these positions, in the format that `getQueuePositions` returns. A position in the dead-letter topic
-   * discards the dead letters that it marks as finished.
+   * Seek to these positions, in the format that `getQueuePositions` returns. A position in the dead-letter topic is
+   * not a seek: it discards the dead letters that are below its `next_offset` and outside its `open` ranges.
    */
   positions?: Array<QueueSeekPosition>;
   /** Seek to the first record with at least this timestamp, in ms since 1970-01-01 UTC. */
@@ -2550,8 +2560,8 @@ export type SignInMethods = {
 };
 
 /**
- * An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends
- * it to `createSession`.
+ * An OpenID provider. A web page obtains an access token from the provider, using the authorization code flow with
+ * PKCE (RFC 7636), and sends that token to `createSession`.
  */
 export type SignInProvider = {
   /** The console's client id at the provider. */
@@ -2725,7 +2735,10 @@ export type TopicDifference = {
  * the topic's leader epochs and missing offset ranges.
  */
 export type TopicHistory = {
-  /** The topic's incarnations: the current one, followed by the earlier ones from whose backups it was restored. */
+  /**
+   * The topic's incarnations. Restoring a topic from a backup creates a new incarnation. The current incarnation is
+   * listed first, followed by the earlier incarnations that it descends from.
+   */
   logs: Array<HistoryLog>;
   /** The partitions that have missing offset ranges, or from which compaction has removed tombstones. */
   removed: Array<RemovedRecords>;
@@ -2949,8 +2962,8 @@ export type TransactionPartition = {
 
 /**
  * The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a
- * record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. Retrying a committed
- * transaction without an idempotency key fails in the same way.
+ * record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. The same error is
+ * returned if a transaction that has already committed is retried without an idempotency key.
  */
 export type TransactionQueue = {
   /** The receipts that came with the queue records to acknowledge. List records with the same key in delivery order. */
@@ -3005,8 +3018,9 @@ export type UsageItem = {
   /**
    * The name of the limited resource. Later versions may add resources. Where usage is measured depends on the
    * resource. `producer_names` and `token_bytes` are counted across the cluster. `group_bytes` is counted per
-   * coordinator and `replicas` per node; the one where the user is closest to its limit is shown. The others, such
-   * as `request_bytes`, `response_bytes` and `push_connections`, are counted on the responding node.
+   * coordinator and `replicas` per node; the response shows the usage on the coordinator or node where the user is
+   * closest to its limit. The others, such as `request_bytes`, `response_bytes` and `push_connections`, are counted
+   * on the responding node.
    */
   resource: string;
   /** How much of the resource the user holds. */
@@ -3021,7 +3035,7 @@ export type UsageList = {
 
 /**
  * A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate
- * need no entry.
+ * do not have to be stored in the cluster.
  */
 export type UserDetail = {
   /** When the user was created, in ms since 1970-01-01 UTC. */

@@ -198,7 +198,8 @@ pub const DEFINITIONS: &[Definition] = &[
 /// Older Kafka config names that are still accepted, each with its current name.
 const ALIASES: &[(&str, &str)] = &[("broker.id", "node.id"), ("log.dir", "log.dirs")];
 
-/// Kafka configs that are ignored, because Tidegate lacks the component. A name that ends with `.` is a prefix.
+/// Kafka configs that are ignored, because they configure parts of Kafka that Tidegate does not have. An entry that
+/// ends with `.` matches all config names that start with it.
 const WITHOUT_MEANING: &[&str] = &[
     "background.threads",
     "connections.max.idle.ms",

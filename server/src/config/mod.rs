@@ -95,7 +95,7 @@ pub struct Config {
     pub compaction_backoff: Duration,
     /// Memory for keys during a compaction, in bytes.
     pub compaction_memory: usize,
-    /// Bytes that compaction may read and write in a second, together.
+    /// The limit on compaction's disk reads and writes combined, in bytes per second.
     pub compaction_bytes_per_second: u64,
     /// The read rate of the background scan for damaged logs; 0 disables the scan (`log.scan.bytes.per.second`).
     pub scan_bytes_per_second: u64,

@@ -80,8 +80,8 @@ const FLAG_VARIABLES: &[(&str, &str)] = &[
     ("TIDEGATE_LISTEN", "listeners"),
 ];
 
-/// Whether Kubernetes has set the variable for a service, such as `tidegate-client`. Each container gets such variables
-/// for all services in its namespace
+/// Whether an environment variable looks like one that Kubernetes sets to give the address of a service, for example of
+/// a service named `tidegate-client`. Each container gets such variables for all services in its namespace
 /// (<https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>).
 fn is_of_service(variable: &str, value: &str) -> bool {
     let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| word.eq_ignore_ascii_case(protocol));
@@ -161,7 +161,9 @@ impl RawSettings {
         }
     }
 
-    /// Sets one value. Returns the key's canonical name, or `None` if the value was not set.
+    /// Sets one config value, or records a problem if the key or the value is invalid. Returns the key's canonical
+    /// name, or for a cluster-wide config, the name that the user wrote. Returns `None` for an unknown key, an ignored
+    /// Kafka config, or an invalid value of a cluster-wide config.
     fn set(&mut self, key: &str, value: &str, source: &Source) -> Option<String> {
         let (meaning, own) = match meaning(key) {
             ResolvedName::Key(definition) => (ResolvedName::Key(definition), definition.name),

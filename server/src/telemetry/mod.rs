@@ -76,8 +76,9 @@ pub fn recorder() -> Result<PrometheusHandle, BuildError> {
     Ok(handle)
 }
 
-/// Describes all metrics, and starts all series with known labels at 0. `rate()` does not see the first increase of a
-/// series that starts at 1.
+/// Registers the help text of all metrics, and initialises to 0 each time series whose label values are known in
+/// advance. Otherwise a counter would first appear with the value 1, and Prometheus's `rate()` would miss that first
+/// increase.
 fn begin_series() {
     for metric in metric::DEFINITIONS {
         let name = metric.name;

@@ -42,8 +42,8 @@ pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Er
 /// Checks the offset range, `base` to `end`, of the segment that an interrupted compaction left at `path`. Fails if the
 /// range reaches into the active segment or ends in the middle of an old segment.
 ///
-/// Offsets are not protected by a CRC. Without this check, one flipped bit could make the segment replace all later
-/// segments.
+/// A batch's base offset is not protected by the CRC. Without this check, one flipped bit could make the compacted
+/// segment appear to end at a much higher offset, so that it would replace all later segments.
 fn check_covered(
     io: &dyn Io,
     directory: &Path,

@@ -41,8 +41,8 @@ impl KeepRule {
         stays
     }
 
-    /// Whether `record` is the latest record with its key. False for a record without a key, which must have been
-    /// written before compaction was enabled for the topic.
+    /// Whether `record` is the latest record with its key. Always false for a record without a key. Such a record can
+    /// exist only if it was written before compaction was enabled for the topic.
     pub(crate) fn is_latest(&self, record: &Record<'_>) -> bool {
         record.key.is_some_and(|key| self.latest.latest(key).is_none_or(|latest| latest <= record.offset))
     }

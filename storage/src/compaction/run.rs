@@ -107,8 +107,8 @@ impl Compactor {
         arrivals.is_some_and(|it| self.shared.clock.time(now).millis().saturating_sub(it.first) > policy.lag_ms_max)
     }
 
-    /// Whether the log should be compacted just to remove expired tombstones, whose keys may be personal data. Always
-    /// false unless the topic sets `max.compaction.lag.ms`.
+    /// Whether the log should be compacted just to remove expired tombstones. Removing them matters because a tombstone
+    /// still contains its key, which may be personal data. Always false unless the topic sets `max.compaction.lag.ms`.
     fn has_due_tombstones(
         &self,
         facts: &[SegmentSummary],
@@ -286,8 +286,8 @@ fn facts(segments: &[Arc<Segment>]) -> Vec<SegmentSummary> {
     segments.iter().map(facts).collect()
 }
 
-/// Finds the latest offset of each key in the dirty segments, up to their end or to the first batch whose keys do not
-/// fit into memory. `None` if the run was cancelled.
+/// Builds the map from each key in the dirty (not yet compacted) segments to its latest offset. Stops early at the
+/// first batch whose keys might not fit into the map. Returns `None` if the compaction was cancelled.
 fn map_keys(
     segments: &[Arc<Segment>],
     dirty: Range<usize>,

@@ -70,7 +70,8 @@ impl OffsetCheckpoint {
     }
 
     /// Reads a checkpoint file. If its checksum is wrong, keeps the listed partitions but resets their offsets to 0.
-    /// This suits a checkpoint in which a missing entry does harm, but an offset that is too low does not.
+    /// Use this function for a checkpoint in which an offset that is too low is harmless, but the loss of a partition's
+    /// entry is not.
     ///
     /// # Errors
     /// Same as [`OffsetCheckpoint::open`].
@@ -226,8 +227,8 @@ pub(crate) struct LogCheckpoints {
     pub(crate) recovery_point: CheckpointEntry,
     pub(crate) high_watermark: CheckpointEntry,
     pub(crate) log_start: CheckpointEntry,
-    /// The log's first uncompacted offset. The entry exists only once the log has been compacted, so it also shows that
-    /// sealed segments may have offset gaps.
+    /// The log's first uncompacted offset. The entry exists only once the log has been compacted, so the presence of
+    /// the entry also indicates that the log's sealed segments may have offset gaps.
     pub(crate) first_dirty: CheckpointEntry,
 }
 

@@ -13,14 +13,18 @@ use super::segment_files::parse_file_name;
 use crate::Error;
 use crate::io::Io;
 
-/// The RocksDB file whose presence shows that the metadata store exists. Without it, RocksDB creates a new database.
+/// The RocksDB file whose presence shows that the metadata store exists. If this file is missing, RocksDB creates a new
+/// database.
 const CURRENT: &str = "metadata/CURRENT";
 /// The maximum number of file names listed in an error message.
 const NAMED: usize = 3;
 
-/// Rejects a directory that has a different or unknown format version, contains unrelated files, or has partitions but
-/// no metadata. An empty or missing directory is accepted. Empty folders and `lost+found`, which file systems create,
-/// are ignored.
+/// Checks that `root` can be used as a data directory.
+///
+/// Rejects a directory that has a different or unknown format version, or that has partitions but no metadata. A
+/// directory without `meta.properties` is also rejected if it contains unrelated files; empty subdirectories, the file
+/// system's `lost+found` and the files left by an interrupted first startup are ignored. An empty or missing directory
+/// is accepted.
 ///
 /// # Errors
 /// [`Error::Directory`].
@@ -108,8 +112,10 @@ fn listed(names: &[&str]) -> String {
     if names.len() > NAMED { format!("{named} and {} more", names.len() - NAMED) } else { named }
 }
 
-/// Whether other users of the machine can read the data directory and the metadata, which contains the cluster's
-/// secret. A node creates both directories with access for its own user only, but does not change the mode of existing
+/// Whether other users of the machine can enter both the data directory and its `metadata` subdirectory, which contains
+/// the cluster's secret.
+///
+/// A node creates both directories with access for its own user only, but does not change the mode of existing
 /// directories.
 pub fn is_open_to_others(io: &dyn Io, root: &Path) -> bool {
     let can_enter = |path: &Path| io.mode(path).is_ok_and(|mode| mode & 0o001 != 0);

@@ -93,9 +93,9 @@ impl LeaderEpochs {
         &self.0
     }
 
-    /// Whether the leader epoch list is complete, which means that its first epoch starts at or before `log_start`. In
-    /// a compacted log the first epoch may start later, because the list may have been rebuilt from the remaining
-    /// batches.
+    /// Whether the leader epoch list covers the whole log. For a log that was never compacted, the first epoch must
+    /// start at or before `log_start`. For a compacted log, any non-empty list is accepted, because a list that was
+    /// rebuilt from the batches left by compaction can start later.
     pub(crate) fn covers(&self, log_start: Offset, was_compacted: bool) -> bool {
         self.0.first().is_some_and(|(_, start)| *start <= log_start || was_compacted)
     }

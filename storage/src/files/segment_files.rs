@@ -10,7 +10,8 @@ use crate::io::Io;
 
 /// The suffix of a segment that is being rewritten, by compaction or after a failed sync. Recovery removes such a file.
 pub(crate) const CLEANED: &str = "log.cleaned";
-/// The suffix of a complete compacted segment that replaces the segments it covers. Recovery installs such a file.
+/// The file name suffix of a compacted segment that is completely written but has not yet replaced the old segments in
+/// its offset range. If recovery finds such a file, it completes the replacement.
 pub(crate) const SWAP: &str = "log.swap";
 
 /// The name of a segment's file with this suffix: `%020d.log`.

@@ -26,8 +26,9 @@ use crate::io::{File, Io};
 /// The marker file. It is empty, and says that a sync of the last segment in its directory has failed.
 pub(crate) const MARKER: &str = "sync-failed";
 
-/// The directories of the logs in which a sync has failed. The last segment of each must be rewritten to a new file. A
-/// marker file records the same fact, but creating the marker can fail on a bad disk, so the set is kept in memory too.
+/// The directories of the logs in which a sync has failed. The last segment of each such log must be rewritten to a new
+/// file. The failure is also recorded by a `sync-failed` marker file in the directory. This in-memory set is needed as
+/// well, because creating that file can fail on a bad disk.
 #[derive(Debug, Default)]
 pub(crate) struct SuspectSegments(Mutex<BTreeSet<PathBuf>>);
 

@@ -13,7 +13,7 @@ use crate::io::{Faulty, Io, SplitMix, read_exact_at, read_small};
 use crate::producer_state::DuplicateCheck;
 use crate::{LogReader, PartitionLog, ReadMode, ReadResult, inspect};
 
-/// Checks a log through its readers, and the state of its producers and epochs.
+/// Checks a log by reading its records, and also checks its producer state and leader epochs.
 pub(super) fn log(disk: &Faulty, partition: &Partition, random: &mut SplitMix) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
     let model = &partition.model;
@@ -148,8 +148,9 @@ fn epochs(disk: &Faulty, partition: &Partition, found: &[ReadRecord]) -> Check {
     Ok(())
 }
 
-/// Checks the files after recovery: no interrupted compaction or truncation, no files before the first segment, and no
-/// findings from `tidegate log verify`.
+/// Checks a log's files after recovery. No file of an interrupted compaction or truncation may remain. No file except a
+/// producer state file (`.idempotency`) may have a base offset below the first segment's. The checks of `tidegate log
+/// verify` must find no damage.
 pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
     let first = log.reader().segments().first().map_or(0, |segment| segment.base.get());

@@ -183,9 +183,10 @@ fn play_many(play: Play, count: u64) -> u64 {
     histories
 }
 
-/// Whatever happens to logs, and wherever the power is cut, also during a start: acknowledged records remain, deleted
-/// ones do not come back, all values are right, compaction keeps the last record of each key, lookups agree with a
-/// scan, readers never go back and get no error, and recovery never rejects a disk without damage.
+/// Checks that a leader's log keeps its guarantees under random operations and power cuts, including power cuts during
+/// startup. Acknowledged records remain, deleted records do not come back, and all values are correct. Compaction keeps
+/// the last record of each key, and lookups agree with a full scan. Readers never move backwards, and get no error
+/// unless the disk returns one. Recovery never rejects an undamaged disk.
 #[test]
 fn histories_of_leaders_keep_all_promises() {
     play_many(|seed, left_out| play_as(Role::Leader, 0, seed, left_out), test_volume(500, 10_000));

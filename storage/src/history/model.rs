@@ -20,7 +20,8 @@ pub(super) struct Appended {
     pub(super) producer: Option<ProducerSequence>,
     /// The record's arrival time, on a clock that never jumps.
     pub(super) arrival: i64,
-    /// There is no record at this offset, and none may appear.
+    /// Whether this element stands for an offset gap rather than a record. The log must not return a record at this
+    /// offset.
     pub(super) is_gap: bool,
 }
 
@@ -47,7 +48,8 @@ pub(super) struct Compaction {
     /// No record from this offset on was compacted.
     pub(super) end: u64,
     pub(super) at: i64,
-    /// The time until which tombstones first compacted by this run must be kept.
+    /// The end of `delete.retention.ms` for the tombstones that this compaction run is the first to process. They must
+    /// be kept until this time.
     pub(super) horizon: i64,
 }
 
@@ -74,7 +76,8 @@ pub(super) struct Model {
     pub(super) possible_starts: Vec<u64>,
     /// A truncation whose outcome is unknown. After a restart, the log may or may not be truncated.
     pub(super) possible_truncation: Option<ExpectedTruncation>,
-    /// The producers of batches that the last truncation has removed, each with the number of its records.
+    /// The batches with a producer id that the last truncation removed. Each is given as its producer id, epoch and
+    /// sequence, and its number of records.
     pub(super) truncated: Vec<(ProducerSequence, u32)>,
     pub(super) compactions: Vec<Compaction>,
     /// Whether a sync may have failed. Unsynced records may then be gone even from the page cache.
@@ -218,7 +221,8 @@ impl Model {
         self.end = self.appended.len() as u64;
     }
 
-    /// All records that the log must have, apart from deleted and compacted ones.
+    /// The records of all successful appends. The log must have each of them, unless the record has since been deleted
+    /// or removed by compaction.
     fn written(&self) -> &[Appended] {
         &self.appended[..index(self.end)]
     }
@@ -253,8 +257,9 @@ impl Model {
         self.compactions.iter().map(|compaction| compaction.end).max().unwrap_or(0)
     }
 
-    /// Whether compaction was allowed to remove the tombstone at `offset`. That takes two runs: one that starts the
-    /// tombstone's `delete.retention.ms`, and one after that time has passed.
+    /// Whether compaction was allowed to remove the tombstone at `offset`. Removal takes two compaction runs: the first
+    /// run that covers the tombstone starts its `delete.retention.ms` period, and a run after the end of that period
+    /// may remove the tombstone.
     fn horizon_has_passed(&self, offset: u64) -> bool {
         let mut horizon = i64::MAX;
         self.compactions.iter().filter(|compaction| compaction.end > offset).any(|compaction| {

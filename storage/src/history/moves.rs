@@ -276,7 +276,7 @@ impl World {
         self.was_faulty = true;
     }
 
-    /// Compacts a log. Appends and trims may come in between.
+    /// Compacts a log. The test may append records or delete the oldest records while the compaction is in progress.
     fn compact(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<(&'static str, Outcome), String> {
         let now = self.now;
         let moment = self.moment();

@@ -41,13 +41,15 @@ pub(super) struct Partition {
     pub(super) epoch: i32,
     /// The time by a clock that never jumps.
     pub(super) time: i64,
-    /// The most that wall clock jumps can have added to the apparent age of records.
+    /// The sum of the simulated wall clock's forward jumps. Because of these jumps, a record can appear older than it
+    /// is by at most this amount.
     pub(super) ahead: i64,
     /// Files that wait to be removed.
     pub(super) removed: Vec<RemovedSegments>,
     /// Background syncs that were requested, and that the test will run later.
     pub(super) detached: Vec<DetachedSync>,
-    /// The log was closed without an error, so the next startup must not read it.
+    /// Whether the log was closed without an error. If so, the test expects recovery at the next startup to open the
+    /// log without scanning its batches.
     pub(super) was_closed: bool,
     pub(super) clients: Clients,
 }
@@ -87,7 +89,8 @@ impl Partition {
         self.is_compaction_broken = false;
     }
 
-    /// Takes over a log that recovery has opened, and checks it against the model.
+    /// Checks a log that recovery has opened against the test's expected state, and uses that log for the following
+    /// operations.
     pub(super) fn opened(&mut self, log: PartitionLog) -> Check {
         self.may_forget_producers |= self.model.possible_truncation.is_some();
         self.model.recovered(log.log_start().get(), log.log_end().get())?;

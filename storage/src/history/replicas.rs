@@ -118,7 +118,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Crashes a replica and opens it again; the power may be cut during the start, too.
+    /// Crashes a replica and opens its log again. A simulated power cut may also interrupt the recovery.
     fn restart(&mut self, at: usize, random: &mut SplitMix) -> Check {
         let mut crash = draw_crash(random);
         for attempt in 0.. {
@@ -282,7 +282,8 @@ impl Replicas {
         Ok(is_done)
     }
 
-    /// Removes the files of trimmed and compacted segments, perhaps long after a truncation.
+    /// Removes the files of the segments that replica `at` has trimmed or that compaction has replaced. The test delays
+    /// this step, so the log may have been truncated in the meantime.
     fn remove_files(&mut self, at: usize, random: &mut SplitMix) -> Check {
         let removed = std::mem::take(&mut self.replicas[at].removed);
         let replaced = self.replicas[at].replaced.take();
@@ -432,9 +433,9 @@ fn play(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory> {
     )
 }
 
-/// A follower that copies its leader's log has the same records at the same offsets in the end, whatever happens in
-/// between: compaction on both sides, trims, new leaders, truncations, new disks and crashes of either. No committed
-/// record is lost.
+/// Checks that a follower ends up with the same records at the same offsets as its leader, and that no committed record
+/// is lost. During the test, both replicas are compacted and trimmed, the leader changes, logs are truncated, disks are
+/// replaced, and either replica may crash.
 #[test]
 fn a_follower_has_the_records_of_its_leader() {
     play_many(play, test_volume(400, 5_000));

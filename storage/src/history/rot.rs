@@ -153,8 +153,9 @@ enum Effect {
     ReadError,
     /// Records are returned with a wrong leader epoch.
     OtherEpoch,
-    /// A batch has a wrong offset that still lies between its neighbours' offsets. This can go undetected only in a
-    /// compacted file that is not installed yet, because no CRC covers offsets and that file has no index.
+    /// A batch has a wrong offset that still lies between its neighbours' offsets. No CRC covers a batch's base offset.
+    /// The damage can go undetected only in a compacted segment that has not yet replaced the old segments, because
+    /// such a segment has no index to check the offset against.
     OtherOffset,
     /// The directory seems to belong to another topic and was moved aside unchanged.
     MovedAside,
@@ -180,7 +181,8 @@ fn read(partition: &Partition) -> (Vec<ReadRecord>, Option<String>) {
     (all, None)
 }
 
-/// Whether a byte belongs to the offset of a batch in a file that compaction has not installed yet.
+/// Whether position `byte` of the file at `path` lies in the base offset field of a batch. Always false unless the file
+/// is a compacted segment that has not yet replaced the old segments (`.swap`).
 fn is_offset(disk: &Faulty, path: &Path, byte: u64) -> bool {
     let mut offsets = Vec::new();
     let swap = path.to_str().is_some_and(|path| path.ends_with(".swap"));
@@ -280,8 +282,9 @@ fn flip_all(end: End, seen: &mut BTreeMap<(String, Effect), u64>) -> Check {
     Ok(())
 }
 
-/// With a changed bit anywhere in any file, either recovery rejects the log and has changed nothing, or readers get
-/// right records up to an error, which `tidegate log verify` finds as well, or the change has no effect.
+/// Checks that a flipped bit in any file never gives a reader wrong record contents. Usually the bit has no effect, or
+/// recovery rejects the log without changing any file, or readers get correct records followed by an error. After such
+/// an error, `tidegate log verify` must find the damage too. [`Effect`] lists all outcomes that the test accepts.
 #[test]
 fn a_changed_bit_gives_no_wrong_record() {
     let mut seen = BTreeMap::new();

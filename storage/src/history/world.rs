@@ -122,8 +122,8 @@ impl World {
         self.restart(crash, random)
     }
 
-    /// Returns whether an operation succeeded. Fails the test if the operation failed on a disk without injected
-    /// faults, or with [`Error::Corrupt`].
+    /// Returns whether an operation succeeded. Fails the test if the error is [`Error::Corrupt`]. Any other error fails
+    /// the test only if the disk is neither injecting faults nor powered off.
     pub(super) fn may_fail<T>(&self, result: Result<T, Error>) -> Result<bool, String> {
         match result {
             Ok(_) => Ok(true),
@@ -206,8 +206,8 @@ impl World {
         self.repair_disk();
     }
 
-    /// Starts a process. The power may be cut during the start, and the disk may have faults, but a start on a good
-    /// disk succeeds.
+    /// Starts the simulated process, and retries until it has opened all logs. The test may cut the power or inject
+    /// disk faults during the first three attempts. An attempt without a power cut or disk faults must succeed.
     fn start(&mut self, random: &mut SplitMix) -> Check {
         for attempt in 0.. {
             if attempt < 3 && random.one_in(3) {

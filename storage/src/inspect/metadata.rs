@@ -74,8 +74,9 @@ impl LostMetadata {
     /// Locks the data directory and discovers its topics from the partition directories.
     ///
     /// # Errors
-    /// [`Error::Directory`] if the metadata exists, if there are no partitions, if they contradict one another, or if a
-    /// node uses the directory; [`Error::Corrupt`] if `meta.properties` is damaged; [`Error::Io`].
+    /// [`Error::Directory`] if the metadata store still exists, if there are no partition directories, if the partition
+    /// directories contradict one another, or if a node is using the data directory; [`Error::Corrupt`] if
+    /// `meta.properties` is damaged; [`Error::Io`].
     pub fn inspect(io: Arc<dyn Io>, root: &Path) -> Result<Self, Error> {
         let refuse = |reason: String| Error::Directory { path: root.to_owned(), reason };
         let entries = io.list(root).map_err(Error::io("list", root))?;
@@ -172,8 +173,8 @@ impl LostMetadata {
         Ok(path)
     }
 
-    /// Removes the checkpoint entries of partitions that have no directory. These entries would prevent the new, empty
-    /// logs from opening.
+    /// Removes the checkpoint entries of partitions whose directory is missing. Such a partition gets a new, empty log
+    /// after the metadata is rebuilt, and its old entries would prevent that log from opening.
     fn forget_missing(&self) -> Result<(), Error> {
         let is_missing = |tp: &TopicPartition| {
             self.topics.iter().any(|topic| topic.name == tp.topic && topic.missing.contains(&tp.partition.get()))
@@ -194,7 +195,8 @@ impl LostMetadata {
     /// Installs the new metadata, which the caller has written and closed.
     ///
     /// # Errors
-    /// [`Error::Io`]. The metadata is then still lost, and everything can be repeated.
+    /// [`Error::Io`]. Unless only the final directory sync failed, the data directory then still has no usable
+    /// metadata, and the rebuild can be repeated from the start.
     pub fn finish(self) -> Result<(), Error> {
         self.forget_missing()?;
         for (directory, topic) in &self.missing_ids {

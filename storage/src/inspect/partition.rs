@@ -257,7 +257,7 @@ impl PartitionCheck {
         Ok(())
     }
 
-    /// Checks the log's end, which is `end`, against the checkpoints.
+    /// Checks that the log end offset `end` is not below `synced` or below the offsets saved in the checkpoint files.
     fn check_end(&mut self, end: Offset, synced: Offset) {
         if let Err(reason) = check_log_end(end, synced) {
             let when = if synced == self.start { " before it was trimmed" } else { "" };

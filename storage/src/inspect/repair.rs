@@ -26,8 +26,8 @@ use crate::segment::batch_scan::scan;
 use crate::segment::index::INDEX_INTERVAL_BYTES;
 use crate::segment::manifest::{self, ManifestEntry};
 
-/// A repair of a data directory, or of one partition in it. It is planned first and carried out on request. The data
-/// directory stays locked.
+/// A repair of a data directory, or of one partition in it. [`Repair::plan`] plans the repair, and [`Repair::apply`]
+/// carries it out. The data directory stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct Repair {
     io: Arc<dyn Io>,
@@ -41,7 +41,7 @@ pub struct Repair {
 
 impl Repair {
     /// Verifies the files and plans their repair. A damaged log that the node can still open is normally not truncated.
-    /// With `cut_all`, it too is truncated at the first damage.
+    /// If `cut_all` is true, such a log is also truncated at its first damage.
     ///
     /// # Errors
     /// [`Error::Directory`] if a node uses the directory, if it is not a data directory, or if it has another format

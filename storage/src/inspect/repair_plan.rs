@@ -158,9 +158,9 @@ pub struct RepairPlan {
     pub actions: Vec<RepairAction>,
     /// The range of records that the log will no longer have after the repair.
     pub lost: Option<DataLoss>,
-    /// The transactions that will have records but no commit or abort marker in the repaired log. If such a transaction
-    /// has already been committed or aborted, the node aborts it in this partition. A committed transaction can
-    /// therefore lose its records here and keep them in other partitions.
+    /// The transactions that will have records but no commit or abort marker in the repaired log. If the transaction
+    /// coordinator has already completed such a transaction, the node aborts it in this partition, even if it was
+    /// committed. A committed transaction can therefore lose its records here and keep them in other partitions.
     pub unfinished: Vec<OpenTransaction>,
     /// The number of bytes that the repair removes from the log and saves in a separate directory.
     pub aside_bytes: u64,
@@ -194,8 +194,8 @@ struct Parts<'a> {
     end: Option<Offset>,
 }
 
-/// Plans the repair of a partition. A damaged log that the node can still open is normally not truncated. With
-/// `cut_all`, it too is truncated at the first damage.
+/// Plans the repair of a partition. A damaged log that the node can still open is normally not truncated. If `cut_all`
+/// is true, such a log is also truncated at its first damage.
 pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     let mut plan = RepairPlan { directory: check.directory.clone(), ..RepairPlan::default() };
     let all = || check.summary.findings.iter().chain(&check.summary.notes);

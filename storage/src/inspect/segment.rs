@@ -333,7 +333,8 @@ impl<'a> SegmentScan<'a> {
     }
 
     /// Returns a description of the segment's first corruption, if any. This is normally `damage`, the error that
-    /// stopped the scan. In an uncompacted log, an earlier jump in the offsets may be reported instead.
+    /// stopped the scan. In a log that was never compacted, the first jump in the segment's offsets is reported
+    /// instead, provided that the scan found damage or the segment does not end where the next one begins.
     fn find_damage(&mut self, damage: Option<String>) -> Option<String> {
         let fits = self.expected.next.is_none_or(|next| self.valid.end == next);
         let is_damage = !self.expected.may_have_gaps && (damage.is_some() || !fits);
@@ -432,7 +433,7 @@ fn again(reason: &str) -> String {
     format!("{reason}; it will be rebuilt from the log")
 }
 
-/// Whether there is the header of a batch at this position.
+/// Whether a batch header starts at byte `at` of the file.
 fn has_header(file: &dyn File, at: u64) -> bool {
     header_at(file, at).is_some()
 }

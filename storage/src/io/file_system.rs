@@ -12,8 +12,8 @@ const LINUX_MIN: [u32; 2] = [5, 8];
 
 /// A handle for syncing a whole file system.
 pub trait FileSystem {
-    /// Makes all files and directories durable. Fails if any write has failed since [`super::Io::file_system`]
-    /// returned.
+    /// Syncs all files and directories of the file system. Fails if any write has failed since this handle was obtained
+    /// from [`super::Io::file_system`].
     fn sync(&self) -> io::Result<()>;
 }
 

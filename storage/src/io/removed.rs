@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 const STEP_PAGES: u64 = 2_048;
 /// The pause after each step of gradually truncating a deleted file, as a multiple of the time that the step took.
 const PAUSE_FACTOR: u32 = 2;
-/// The longest pause between the steps of gradually truncating a deleted file. It applies when a slow sync has delayed
-/// a step.
+/// The longest pause between the steps of gradually truncating a deleted file. A pause is proportional to the time that
+/// the preceding step took, so without this limit a step that a slow sync has delayed would cause a long pause.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// The maximum number of deleted files that may wait for their disk space to be freed gradually in the background. If
 /// the queue is full, a further file's space is freed in one step.
@@ -32,8 +32,8 @@ const WAITING_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct Handle {
     pub(super) file: File,
-    /// Whether the file's link count was above 0 when it was opened. Only then does a later count of 0 mean that the
-    /// file was deleted, because some file systems always report 0.
+    /// Whether the file's link count was above 0 when it was opened. Some file systems always report a link count of 0,
+    /// so a count of 0 shows that the file was deleted only if this flag is set.
     had_link: bool,
 }
 

@@ -152,9 +152,9 @@ impl Journal {
     /// Writes batches to the journal (write-ahead log) in one write, and syncs the journal. Each of `groups` holds the
     /// batches of one log. The groups are taken in order, for as long as they fit.
     ///
-    /// Returns how many groups are now durable. This is 0 if the first group is too large, or the journal is full or
-    /// closed. A failed write may still have reached the disk, so the logs in that write are also marked as having
-    /// batches in the journal.
+    /// Returns how many groups are now durable. This is 0 if the first group is too large, the journal is full or
+    /// closed, or the write fails. The data of a failed write may still have reached the disk, so the logs in that
+    /// write are marked as having batches in the journal, just as after a successful write.
     pub(crate) fn commit(&self, groups: &[Group<'_>]) -> usize {
         let mut frame = self.frame.lock();
         let reserved = self.change(|state| {

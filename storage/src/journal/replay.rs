@@ -24,8 +24,8 @@ const RUN_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of bytes that a replay buffers for all logs together.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
-/// How a replay of the journal (write-ahead log) treats a segment: it only checks it, adds missing batches, or rewrites
-/// the batches.
+/// What a replay of the journal (write-ahead log) does with a segment: only check for missing batches, write the
+/// missing batches, or write all of the journal's batches again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// The replay writes nothing. It only detects which of the journal's batches the segment lacks.

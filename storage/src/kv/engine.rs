@@ -29,7 +29,8 @@ pub trait KvEngine: Send + Sync + Debug {
 pub enum SyncMode {
     /// The write waits until it is synced to disk, so it and all earlier writes survive a crash.
     Wait,
-    /// The write does not wait for a disk sync. If the machine crashes, it may be lost together with all later ones.
+    /// The write does not wait for a disk sync, so a machine crash can lose it. If it is lost, all later writes are
+    /// lost too.
     Later,
 }
 
@@ -41,7 +42,7 @@ pub enum KvChange {
     DeleteRange(Range<Vec<u8>>),
 }
 
-/// Changes that are applied in order, and either all or not at all.
+/// A list of changes that are applied in order and atomically: either all of them take effect, or none.
 #[derive(Debug, Clone, Default)]
 pub struct WriteBatch(pub Vec<KvChange>);
 

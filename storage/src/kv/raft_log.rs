@@ -64,8 +64,10 @@ impl KvStore {
         Ok(last)
     }
 
-    /// Removes all Raft log entries from index `first` on, and syncs the change to disk. If removed entries came back
-    /// after a crash, they would contradict later ones.
+    /// Removes all Raft log entries from index `first` on, and syncs the change to disk.
+    ///
+    /// Without the sync, a crash could bring the removed entries back, and they would conflict with the entries that
+    /// replace them.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -116,8 +118,10 @@ impl KvStore {
         self.get(&KeyKind::Vote.only())
     }
 
-    /// Saves the store generations and waits for the disk. These counters reveal a store that was restored from an
-    /// older copy.
+    /// Saves the store generations, and syncs them to disk.
+    ///
+    /// A store generation is a counter that a node keeps incrementing on disk, so that the other voters can detect that
+    /// its metadata store was restored from an older copy.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -127,7 +131,8 @@ impl KvStore {
         self.write(batch, SyncMode::Wait)
     }
 
-    /// Reads the store generations: counters that reveal a store that was restored from an older copy.
+    /// Reads the saved store generations. A store generation is a counter that a node keeps incrementing on disk, so
+    /// that the other voters can detect that its metadata store was restored from an older copy.
     ///
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].

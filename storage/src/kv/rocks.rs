@@ -11,8 +11,8 @@ use rocksdb::{
 use super::engine::{KvChange, KvEngine, SyncMode, Visitor, WriteBatch};
 use crate::Error;
 
-/// The size of a RocksDB memtable, which buffers writes until they are flushed to a table file. RocksDB uses at most
-/// two.
+/// The size of a RocksDB memtable, which buffers writes until they are flushed to a table file. RocksDB keeps at most
+/// two memtables.
 const WRITE_BUFFER_BYTES: usize = 2 << 20;
 /// The size of RocksDB's block cache. It is small because the `cluster` crate already keeps the metadata in memory.
 const BLOCK_CACHE_BYTES: usize = 1 << 20;

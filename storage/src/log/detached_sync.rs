@@ -11,7 +11,8 @@ use crate::segment::disk::Disk;
 use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 use crate::segment::{SegmentEnd, SyncGate};
 
-/// A job that syncs a log's active segment in the background. The thread that receives it must run it.
+/// A job that syncs a log's active segment in the background. The caller of [`PartitionLog::detach_sync`] must make
+/// sure that the returned job is run, because later sync requests rely on this job instead of creating another.
 #[derive(Debug)]
 #[must_use = "the log waits for this sync"]
 pub(crate) struct DetachedSync {
@@ -93,8 +94,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Syncs the log if appending `incoming_bytes` would leave more than `UNSYNCED_BYTES_MAX` bytes unsynced. After a
-    /// crash, recovery would mistake an incomplete write longer than that limit for corruption.
+    /// Syncs the log if a background sync is pending and appending `incoming_bytes` would leave more than
+    /// `UNSYNCED_BYTES_MAX` bytes unsynced. The limit is needed because a crash can leave all unsynced bytes
+    /// incompletely written, and recovery treats damage longer than the limit as corruption instead of truncating it.
     pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
         let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
         if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX {

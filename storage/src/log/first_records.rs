@@ -12,8 +12,9 @@ use super::PartitionLog;
 use crate::Error;
 
 impl PartitionLog {
-    /// Records that the log exists by adding it to the high watermark checkpoint, so that recovery can tell a log that
-    /// lost its files from a new log. Writes nothing if [`crate::Store::note_logs`] has already done that.
+    /// Adds the partition to the high watermark checkpoint, to record that its log exists. Recovery uses that entry to
+    /// distinguish a new log from a log whose files were lost. Writes nothing if [`crate::Store::note_logs`] has
+    /// already added the entry.
     pub(super) fn save_existence(&mut self) -> Result<(), Error> {
         if !self.saved.existence {
             self.checkpoints.high_watermark.create()?;

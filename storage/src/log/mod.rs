@@ -67,8 +67,9 @@ pub(crate) struct Recovered {
     pub(crate) log_end: Offset,
 }
 
-/// Remembers whether the checkpoint files already show that this log exists and that it has had records. Looking this
-/// up each time could block, because a checkpoint is locked while it is being written.
+/// Caches two facts about the checkpoint files: whether they already record that this log exists, and whether they
+/// record that it has had records. Asking the checkpoints each time could block, because a checkpoint is locked while
+/// it is being written.
 #[derive(Debug)]
 struct SavedState {
     /// Whether a checkpoint shows that the log exists.
@@ -115,9 +116,10 @@ pub struct PartitionLog {
     must_reload_producers: bool,
     /// Whether a failed compaction may have left a `.log.swap` file on disk that the log does not use.
     has_abandoned_swap: bool,
-    /// The offset gaps in the leader's log that this follower has already handled. Compaction may have removed a
-    /// transaction marker in such a gap, so the follower truncates and fetches the transaction again. This list keeps
-    /// it from doing that twice for one gap.
+    /// The offset gaps in the leader's log for which this follower has already truncated its own log. If the follower
+    /// reaches a gap while it has an open transaction, compaction on the leader may have removed that transaction's
+    /// marker. The follower then truncates and fetches the transaction again. This list prevents a second truncation
+    /// for the same gap.
     passed_gaps: Vec<Range<Offset>>,
     /// A truncation that failed partway and must still be completed.
     truncation: Option<Truncation>,
@@ -125,8 +127,9 @@ pub struct PartitionLog {
     poisoned: Option<String>,
 }
 
-/// Each time the active segment has grown by this many bytes, the log saves its synced length in `segment-checkpoint`.
-/// Recovery skips that part, so after the process is killed, recovery scans little more than this amount per log.
+/// Each time the active segment has grown by this many bytes, the log saves the segment's synced length in
+/// `segment-checkpoint`. Recovery does not scan the data up to the saved length. After the process is killed, recovery
+/// therefore scans little more than this many bytes per log.
 const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
 
 /// Tracks the batches that a log has written, or is about to write, to the journal (write-ahead log).
@@ -244,7 +247,8 @@ impl PartitionLog {
         self.checkpoints.high_watermark.get().min(self.log_end).max(self.log_start())
     }
 
-    /// Moves the log's ends. A truncation, which may also remove synced records, sets them itself.
+    /// Sets the log end offset and the synced end offset. The synced end offset must not decrease. A truncation can
+    /// remove synced records, so it sets both offsets without calling this function.
     fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
         assert!(synced_end >= self.synced_end, "only a truncation removes synced records");
         assert!(synced_end <= log_end, "only records in the log are synced");
@@ -371,8 +375,8 @@ impl PartitionLog {
     /// (write-ahead log).
     ///
     /// # Errors
-    /// After a failed sync, the log rejects writes. The kernel may have dropped the data that it could not write, so a
-    /// later successful sync would prove nothing.
+    /// After a failed sync, the log rejects writes. The sync is not retried, because the kernel may have dropped the
+    /// data that it could not write, and a later sync could then succeed although that data is not on disk.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.check_poison()?;
         if self.synced_end == self.log_end && !self.journal.is_unsettled {
@@ -433,9 +437,9 @@ impl PartitionLog {
         }
     }
 
-    /// Makes the log reject further writes after a failed write or sync. Returns the error for the caller, which says
-    /// that the records may have been written. It says so even if the disk is full, because the kernel may report a
-    /// full disk only at the sync.
+    /// Makes the log reject further writes after a failed write or sync. Returns [`Error::Poisoned`], which tells the
+    /// caller that the records may or may not have been written. This error is returned even if the cause is a full
+    /// disk, because the kernel may accept a write and report the lack of space only at the sync.
     fn poison(&mut self, error: &Error) -> Error {
         self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
         self.close_to_writes(error)
@@ -454,7 +458,8 @@ impl PartitionLog {
     }
 }
 
-/// The offset after the last batch. The caller assigns the offsets, so a gap is a bug.
+/// Returns the offset after the last of `batches`. Panics unless the batches start at `log_end` and have no offset
+/// gaps, because the caller is responsible for assigning consecutive offsets.
 fn end_of(batches: &[SequencedBatch], log_end: Offset) -> Offset {
     batches.iter().fold(log_end, |expected, batch| {
         assert!(batch.header.first_offset() == expected, "batches begin at the log's end and have no gaps");

@@ -24,8 +24,9 @@ use crate::io::{File, read_small, write_atomically};
 use crate::producer_state::{HistoryCoverage, ProducerState, kafka_snapshot, state_file};
 use crate::transactions::INDEX_SUFFIX;
 
-/// Holds the producer state of the records that a truncation keeps, in the `.idempotency` format, until that state is
-/// saved again.
+/// The name of a file that is written before a log truncation. It holds the producer state of the records that the
+/// truncation keeps, in the `.idempotency` format. The file is needed until that state has been saved in a regular
+/// producer state file.
 const SET_ASIDE_FILE: &str = "truncation-producers";
 
 impl ProducerFiles {
@@ -122,9 +123,9 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the producer state at a segment roll. To limit I/O, the save is skipped until the log has grown by the
-    /// size of the state file. The save is never skipped if all of the log's records have been deleted. The log must be
-    /// synced.
+    /// Saves the producer state at a segment roll. To limit I/O, the save is normally skipped if the bytes appended
+    /// since the last save are fewer than the size of the state file. The state is always saved if it has changed
+    /// without an append, or if all of the log's records have been deleted. The log must be synced.
     pub(super) fn save_producers_at_roll(&mut self) {
         if self.log_start() == self.log_end {
             // All records of the segment are deleted already, so the next startup removes it.
@@ -136,8 +137,9 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the producer state if the log has grown by at least the size of the state file. This way, saving never
-    /// writes more than the appends do, however small the segments are. The log must be synced.
+    /// Saves the producer state if the bytes appended since the last save are at least the size of the state file. This
+    /// rule keeps the saves from writing more bytes than the appends do, however small the segments are. The state is
+    /// also saved if it has changed without an append. The log must be synced.
     pub(super) fn save_grown_producers(&mut self) {
         let _ = self.write_abort_indexes();
         let has_grown = self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64;

@@ -124,9 +124,11 @@ impl PartitionLog {
         appended
     }
 
-    /// Truncates the log if the leader's next batches have an offset gap while a transaction is open here, because
-    /// compaction may have removed that transaction's marker. Returns whether the log was truncated. If so, the
-    /// follower fetches again and receives the transaction in its compacted form.
+    /// Truncates this follower's log if the leader's next batches have an offset gap while the follower has an open
+    /// transaction.
+    ///
+    /// The leader's compaction may have removed that transaction's marker in the gap. Returns whether the log was
+    /// truncated. If so, the follower fetches again and receives the transaction in its compacted form.
     ///
     /// # Errors
     /// Same as [`PartitionLog::append_replicated`].

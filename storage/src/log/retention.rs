@@ -178,8 +178,10 @@ impl LogReader {
 }
 
 impl PartitionLog {
-    /// Deletes the segments that the policy no longer keeps, in the same way as [`PartitionLog::trim_to`]. `None` if
-    /// there are none. The high watermark is at most the log's end.
+    /// Deletes the segments that the retention policy no longer keeps, in the same way as [`PartitionLog::trim_to`].
+    /// Returns `None` if there is no segment to delete.
+    ///
+    /// `high_watermark` must not exceed the log end offset.
     ///
     /// # Errors
     /// Same as [`PartitionLog::trim_to`].

@@ -149,9 +149,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log.
-    /// With `keeps_known`, the state in memory is also used for the offsets that remain, because the state files may be
-    /// unreadable, or may never have been saved.
+    /// Restores the producer state from disk, as recovery does, after batches were removed from the end of the log. If
+    /// `keeps_known` is true, the previous in-memory state of the batches that remain is merged into the result,
+    /// because the state files may be unreadable or may never have been saved.
     pub(super) fn reload_producers(&mut self, keeps_known: bool, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
         self.producers.transactions = Arc::clone(&before.transactions);

@@ -15,9 +15,10 @@ impl PartitionLog {
         if self.needs_roll(incoming_bytes, end) { self.roll() } else { Ok(()) }
     }
 
-    /// Whether the log must roll before an append of `incoming_bytes` bytes that ends at offset `end`. A non-empty
-    /// segment rolls if it would exceed `segment.bytes` or 31-bit relative offsets, is older than `segment.ms`, or has
-    /// a full index.
+    /// Whether the log must roll before an append of `incoming_bytes` bytes that ends at offset `end`. An empty segment
+    /// never rolls. Any other segment rolls if the append would make it larger than `segment.bytes`, if an offset
+    /// relative to its base offset would not fit into 31 bits, if it is older than `segment.ms`, or if one of its
+    /// indexes is full.
     pub(super) fn needs_roll(&self, incoming_bytes: u64, end: Offset) -> bool {
         let Some(active) = &self.active else { return false };
         let size = active.bytes();

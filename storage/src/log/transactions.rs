@@ -116,8 +116,8 @@ impl PartitionLog {
         })
     }
 
-    /// Builds the transaction state of a log that has no transactions in `offsets`. Reads the log to find where the
-    /// last record ends, because the state needs that offset and no file stores it.
+    /// Builds the transaction state of a log that has no transactions in `offsets`. The state includes the offset after
+    /// the last record. No file stores that offset, so this function reads the log to find it.
     fn without_transactions(&self, offsets: Range<Offset>) -> Result<Transactions, Error> {
         let end = offsets.end;
         match self.reader().find_records_end(offsets) {
@@ -264,8 +264,9 @@ impl Replay {
     }
 }
 
-/// Returns whether a transaction marker commits or aborts, or `None` for any other batch. Checks a marker's CRC. Also
-/// checks the CRC of a batch that closely resembles a marker, so that a flipped bit cannot hide a marker.
+/// Returns whether a transaction marker commits or aborts, or `None` for any other batch. Checks the CRC of every
+/// control batch. Also checks the CRC of a transactional batch without a valid producer id, epoch and sequence, because
+/// it could be a marker whose control flag was cleared by a flipped bit.
 fn outcome_of(header: &BatchHeader, front: &[u8]) -> Result<Option<Outcome>, String> {
     let may_be_marker = header.is_control() || header.is_transactional() && header.producer().is_none();
     if !may_be_marker {

@@ -243,7 +243,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes the log reject writes if the truncation failed. Otherwise, records appended after the failure would be
+    /// Makes the log reject writes if the truncation failed. If the log kept accepting writes, the new records would be
     /// lost when the next startup completes the truncation.
     fn poison_unless(&mut self, finished: Result<(), Error>) -> Result<(), Error> {
         finished.map_err(|error| if self.is_writable() { self.poison(&error) } else { error })

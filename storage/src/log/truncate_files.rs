@@ -62,7 +62,7 @@ impl Truncation {
     /// the truncation after a crash.
     ///
     /// # Errors
-    /// [`Error::Io`]. The file may exist all the same; [`forget`] removes it.
+    /// [`Error::Io`]. The file may have been created despite the error; [`forget`] removes it.
     pub(crate) fn write(&self, io: &dyn Io, directory: &Path) -> Result<(), Error> {
         let path = directory.join(FILE);
         write_atomically(io, &path, self.to_text().as_bytes()).map_err(Error::io("write", &path))

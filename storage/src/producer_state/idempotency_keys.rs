@@ -193,7 +193,8 @@ impl IdempotencyKeys {
         self.ring.push_back(packed);
     }
 
-    /// Merges `keys` into the remembered idempotency keys. They may be older than the keys that are already there.
+    /// Merges `keys` into the remembered idempotency keys. The added keys may be older than the keys that are already
+    /// remembered.
     pub(super) fn insert_all(&mut self, mut keys: Vec<IdempotencyEntry>) {
         if keys.is_empty() {
             return;

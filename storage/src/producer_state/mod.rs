@@ -46,7 +46,8 @@ impl SharedIdempotencyKeys {
         self.0.write()
     }
 
-    /// Whether the idempotency key was already used for different records and has not expired at `now`, in ms.
+    /// Whether the idempotency key that `producer` encodes is still remembered at time `now` (in ms), and was used for
+    /// different records.
     pub fn is_other(&self, producer: ProducerSequence, now: i64) -> bool {
         let keys = self.read();
         keys.find(producer.id).is_some_and(|key| key.sequence != producer.sequence && !keys.is_over(&key, now))
@@ -78,8 +79,8 @@ pub struct ProducerDescription {
     pub open_from: Option<Offset>,
 }
 
-/// Whether the producer state, when rebuilt from batch headers, has seen all of a producer's earlier batches. Some of
-/// them may have been removed from the log.
+/// Whether a rebuild of the producer state from batch headers has seen all of a producer's earlier batches. The rebuild
+/// misses the batches that were already removed from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HistoryCoverage {
     /// The producer state has seen every earlier batch that the producer wrote to this partition.
@@ -184,8 +185,10 @@ impl ProducerState {
         self.sequences.fill_up(entries);
     }
 
-    /// Copies idempotency keys and producers from `other`, if this state lacks them and their offsets are below `end`.
-    /// Returns whether any were added. Transactions are not merged, because they are derived from this log alone.
+    /// Merges entries from `other` into this state, ignoring batches at or above offset `end`. An idempotency key is
+    /// copied if this state lacks it. A producer is copied if `other` has a later batch of that producer than this
+    /// state has. Returns whether anything was copied. Transactions are not merged, because they are derived from this
+    /// log alone.
     pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
         let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);
         let own: HashMap<_, _> = self.producers().map(|(id, entry)| (id, last_offset(entry))).collect();

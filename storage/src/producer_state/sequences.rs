@@ -187,7 +187,8 @@ impl ProducerEntry {
         after
     }
 
-    /// Returns the producer's state after a transaction marker with `epoch`. A later epoch fences the known one.
+    /// Returns the producer's state after a transaction marker with producer epoch `epoch`. If `epoch` is higher than
+    /// the producer epoch in `known`, the old epoch is fenced and the state starts again with no batches.
     fn after_marker(known: Option<&Self>, epoch: i16, arrival: i64) -> Self {
         let kept = known.filter(|known| known.epoch >= epoch);
         kept.map_or(Self::new(epoch, Some(0), arrival), |kept| Self { arrival, ..*kept })

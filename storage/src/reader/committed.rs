@@ -36,8 +36,9 @@ impl LogReader {
     /// Returns how far read-committed readers can read at `high_watermark`: the last stable offset, and the offset
     /// after the last record that they can see. Both lie between the log start offset and `high_watermark`.
     ///
-    /// If `high_watermark` is behind the checkpointed high watermark, transactions that ended between the two may count
-    /// as finished.
+    /// The result is exact only if `high_watermark` is at least the checkpointed high watermark. If it is lower, a
+    /// transaction whose marker lies between the two offsets may be treated as finished, although it was still open at
+    /// `high_watermark`.
     pub fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let ends = self.shared.transactions.read().stable_ends(high_watermark);
         let start = self.log_start().min(high_watermark);

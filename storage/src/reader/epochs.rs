@@ -31,7 +31,8 @@ impl LogReader {
     /// Checks batches that were read from this log: their CRCs, and their leader epochs, which no CRC covers.
     ///
     /// # Errors
-    /// [`Error::Corrupt`]. The error gives the segment's start as the position, and names the offset in its reason.
+    /// [`Error::Corrupt`]. The error's `position` is the start of the segment file, not the position of the damaged
+    /// batch. Its `reason` names the offset.
     pub fn verify(&self, batches: &Bytes) -> Result<(), Error> {
         self.check_each(batches, |batch| {
             batch.verify().map_err(|error| error.to_string())?;

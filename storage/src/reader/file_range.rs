@@ -28,8 +28,8 @@ pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     bytes: u64,
-    /// A weak reference to the segment, if it was the active one when the range was created. It shows whether the log
-    /// has closed the file since.
+    /// A weak reference to the open segment, set only if the segment was the log's active segment when this range was
+    /// created. If the reference can no longer be upgraded, the log has closed the segment's file since then.
     active: Option<Weak<OpenSegment>>,
     guard: Option<Guard>,
     /// A tag that identifies on whose behalf the range is read. The storage layer does not interpret it.
@@ -59,8 +59,8 @@ impl FileRange {
         ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].active.is_none()).count()
     }
 
-    /// Counts the former active segment files that stay open only because one of `ranges` refers to them. The logs have
-    /// closed these files after the ranges were created.
+    /// Counts the segment files that the logs have closed, but that one of `ranges` still keeps open. Only ranges that
+    /// were created while their segment was the active segment are considered.
     pub fn released_files<'r>(ranges: impl Iterator<Item = &'r Self>) -> usize {
         let mut released = Vec::from_iter(ranges.filter_map(|range| range.active.as_ref()));
         released.retain(|segment| segment.strong_count() == 0);
@@ -115,7 +115,8 @@ impl FileRange {
         front
     }
 
-    /// Appends the bytes to `out` if all of them are in the page cache. Returns whether they are.
+    /// Appends the range's bytes to `out` and returns true if all of them are in the page cache. Otherwise leaves `out`
+    /// unchanged and returns false.
     ///
     /// # Errors
     /// Any I/O error.

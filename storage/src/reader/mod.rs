@@ -220,8 +220,8 @@ fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Opt
     Ok(best)
 }
 
-/// Returns the largest timestamp of a segment's non-aborted records in `[start, upper)`, or `best`, the largest found
-/// so far, if no record exceeds it.
+/// Returns the largest timestamp among a segment's non-aborted records with offsets in `[start, upper)`. `best` is the
+/// largest timestamp found so far, and is returned if no record has a larger one.
 fn largest_from(
     segment: &Segment,
     aborted: &AbortedList,

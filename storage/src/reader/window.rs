@@ -68,7 +68,8 @@ pub(crate) fn fill(
 /// Readers check it because no CRC covers offsets, and a flipped bit would make them skip records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ExpectedOffset {
-    /// The batch begins with this offset or, in a compacted segment, not before it.
+    /// The batch must begin at exactly this offset. In a segment that may have offset gaps from compaction, it may also
+    /// begin at a later offset.
     First(Offset),
     /// The batch ends with this offset.
     Last(Offset),

@@ -27,7 +27,7 @@ pub(crate) struct ActiveSegment {
     opened: Arc<OpenSegment>,
     gate: Arc<SyncGate>,
     rule: IndexRule,
-    /// The largest timestamp, and the first batch that has it.
+    /// The largest record timestamp in the segment so far, and the first batch that has this timestamp.
     latest: Option<TimeEntry>,
     /// The largest timestamp of the first batch.
     first_timestamp: Option<i64>,

@@ -128,14 +128,16 @@ impl LogClock {
         Self { difference: AtomicI64::new(now.clock_difference_ms()), is_unsaved: AtomicBool::new(false) }
     }
 
-    /// The number of ms by which the wall clock has jumped since the time was set; 0 for less than a second.
+    /// The number of ms by which the wall clock has jumped relative to the monotonic clock since the last call of
+    /// [`LogClock::tell`]. A jump of a second or less is returned as 0.
     fn jump(&self, now: Moment) -> i64 {
         let jump = now.clock_difference_ms().saturating_sub(self.difference.load(Ordering::Acquire));
         if jump.saturating_abs() > JUMP_MS { jump } else { 0 }
     }
 
-    /// Returns the time against which retention measures the age of segments. This is normally the wall clock. After a
-    /// clock jump, the jump is subtracted until the segments' append times have been shifted to match.
+    /// Returns the time against which retention measures the age of segments. This is normally the wall clock time. If
+    /// the wall clock has jumped and the segments' append times have not been adjusted for the jump yet, returns the
+    /// time that the clock would show without the jump.
     pub(crate) fn time(&self, now: Moment) -> Timestamp {
         Timestamp::from_millis(now.wall.millis().saturating_sub(self.jump(now)))
     }

@@ -136,7 +136,8 @@ impl FreeSpaceGuard {
         })
     }
 
-    /// Measures the free space and updates whether records are accepted, without a write.
+    /// Measures the free disk space, and updates from it whether new records are accepted. This lets the state change
+    /// even if no write is attempted.
     ///
     /// # Errors
     /// [`Error::Io`] if the free space cannot be measured.

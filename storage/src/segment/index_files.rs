@@ -30,8 +30,8 @@ impl IndexFiles {
     }
 }
 
-/// Reads the indexes next to the segment `log`. `None` if one is missing or does not match its checksum: it can be
-/// rebuilt.
+/// Reads the offset index and the time index of the segment file `log`. Returns `None` if either index is missing or
+/// does not match its checksum. That is not an error, because the indexes can be rebuilt from the segment.
 pub(crate) fn read_indexes(
     io: &dyn Io,
     log: &Path,

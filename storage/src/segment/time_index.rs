@@ -4,8 +4,10 @@
 //!
 //! Timestamps of batches may be in any order. The largest timestamp so far only grows, so the index can be searched.
 
-/// A time index entry: the batch that ends with offset `base + relative` is the first with `timestamp`, and no earlier
-/// batch has a later timestamp.
+/// A time index entry. It points to the first batch in the segment that has a record with `timestamp`. No earlier batch
+/// has a larger timestamp.
+///
+/// The batch's last offset is the segment's base offset plus `relative`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeEntry {
     /// The largest record timestamp in the segment so far, in ms since 1970-01-01 UTC.

@@ -11,8 +11,8 @@ use super::active::PREPARE_BYTES;
 use super::batch_scan::Damage;
 use crate::io::{File, read_exact_at};
 
-/// The maximum number of unsynced bytes if a log syncs each write before the next. This is the size of one request plus
-/// one batch. Longer damage at the end of such a log cannot be an incomplete write.
+/// The maximum number of bytes that a log with `durability=fsync` can have unsynced: the size of one request plus one
+/// batch. If more bytes than this are damaged at the end of such a log, the cause cannot be an incomplete write.
 pub(crate) const UNSYNCED_BYTES_MAX: u64 = limits::BODY_BYTES_DEFAULT as u64 + limits::COALESCE_BYTES_MAX as u64;
 
 /// Limits on where and how large an incomplete write can be after a crash. Recovery treats damage outside them as

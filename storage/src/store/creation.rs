@@ -1,4 +1,4 @@
-//! Creates many logs at once. The steps are the same as for a single log, but all logs share one sync after each step:
+//! Creates many logs at once. The steps are the same as for a single log, but the logs share the syncs of each step:
 //!
 //! 1. Create the directory, and write the small files under temporary names.
 //! 2. Give `partition.metadata` its final name.

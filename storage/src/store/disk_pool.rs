@@ -91,8 +91,8 @@ struct Queue<T> {
 
 struct State<T> {
     jobs: VecDeque<T>,
-    /// The number of waiting threads that have not been woken yet. It is tracked because a wake-up costs a system call
-    /// even if no thread is waiting.
+    /// The number of waiting threads that have not been woken yet. Queuing a job skips the wake-up if this is 0,
+    /// because a wake-up costs a system call even if no thread is waiting.
     sleeping: usize,
     stopping: bool,
 }
@@ -217,8 +217,11 @@ impl DiskPool {
         self.shared.submit(job);
     }
 
-    /// Runs `write` with the log, makes the log's records durable, and passes the log and both results to `done`. The
-    /// error of the sync comes from [`PartitionLog::sync`].
+    /// Runs `write` with the log and makes the log's records durable. Then calls `done` with the log, the result of
+    /// `write` and the result of the sync.
+    ///
+    /// A sync error is one of the errors of [`PartitionLog::sync`]. With [`WriteMode::Overlapped`], `done` may be
+    /// called before the records are durable.
     pub fn write_and_sync<T: Send + 'static>(
         &self,
         mut log: Box<PartitionLog>,

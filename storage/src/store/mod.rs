@@ -129,8 +129,8 @@ impl Store {
         })
     }
 
-    /// Reserves `bytes` bytes, or a sixteenth of the disk if that is less. Records may not use this space. It is needed
-    /// because operations that free space must first write a little.
+    /// Keeps `bytes` bytes of disk space free, or a sixteenth of the disk if that is less. Records may not use this
+    /// reserve, because operations that free disk space must first write a little data themselves.
     #[must_use]
     pub fn keeping_free(mut self, bytes: u64) -> Self {
         self.disk.free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&self.io), &self.root, bytes));
@@ -185,8 +185,8 @@ impl Store {
 
     /// Opens the log of a partition, and creates it if it does not exist. Blocks until the log is recovered.
     ///
-    /// If the directory belongs to an earlier topic with the same name, it is renamed and kept. `now` is used as the
-    /// last write time of producers for which none was saved.
+    /// If the partition's directory belongs to an earlier topic with the same name, that directory is renamed and kept,
+    /// and a new one is created. If a producer's last write time was not saved, `now` is used in its place.
     ///
     /// # Errors
     /// [`Error::Corrupt`] with path and position if the log is damaged; [`Error::Io`].
@@ -272,9 +272,9 @@ impl Store {
         self.high_watermarks.raise(logs, Offset::ZERO)
     }
 
-    /// Makes recovery report data loss for a log whose segment files are all gone. Recovery reports a loss when a log
-    /// ends below its saved high watermark. A saved high watermark of 0 would hide the loss of records written since,
-    /// so this method raises the saved value to 1.
+    /// Makes recovery report data loss for a log whose segment files are all gone and whose saved high watermark is 0.
+    /// Such a log may have received records after that value was saved. But recovery reports a loss only when a log
+    /// ends below its saved high watermark, and no log ends below 0, so this method raises the saved value to 1.
     fn note_lost_segments(&self, tp: &TopicPartition, topic: TopicId, directory: &Path) -> Result<(), Error> {
         let is_foreign = || self.topic_of(tp).is_some_and(|found| found != topic);
         if self.high_watermarks.find(tp) != Some(Offset::ZERO) || (self.holds_segments(directory)? && !is_foreign()) {

@@ -73,8 +73,9 @@ struct Open {
     /// The offset after the last non-transactional or committed record before this transaction's first record. The
     /// value can still rise while older transactions are open, because they may commit.
     records_before: Offset,
-    /// This transaction's end offset at each moment when another transaction started. If this transaction commits while
-    /// the other is still open, read-committed readers see the committed records only up to that offset.
+    /// The offsets at which this transaction's records ended when other transactions started. If this transaction
+    /// commits while one of those is still open, read-committed readers see only the records that this transaction
+    /// wrote before the open one started, and the matching offset says where those records end.
     earlier_ends: Vec<Offset>,
 }
 
@@ -117,8 +118,8 @@ impl Transactions {
         Self { end, records_end: end, ..Self::default() }
     }
 
-    /// Creates the transaction state of a log that has no transactions. The log's records end at `empty.start`, and the
-    /// log itself ends at `empty.end`.
+    /// Creates the transaction state of a log that has no transactions. `empty` is the range of offsets at the end of
+    /// the log that hold no records: it starts after the last record, and ends at the log end offset.
     pub(crate) fn ending_with(empty: Range<Offset>) -> Self {
         Self { end: empty.end, records_end: empty.start, ..Self::default() }
     }
@@ -158,8 +159,8 @@ impl Transactions {
     /// Returns how far read-committed readers can read at `high_watermark`: the last stable offset, and the offset
     /// after the last record that they can see.
     ///
-    /// If [`Transactions::acknowledge`] has already reported a higher high watermark, transactions that ended between
-    /// the two count as finished.
+    /// If [`Transactions::acknowledge`] has already been called with a value above `high_watermark`, transactions whose
+    /// marker lies between `high_watermark` and that value also count as finished.
     pub(crate) fn stable_ends(&self, high_watermark: Offset) -> StableEnds {
         let later = self.changes.partition_point(|change| change.from <= high_watermark);
         let limits = self.changes.get(later.saturating_sub(1)).map_or(self.idle_limits(), |change| change.limits);
@@ -289,8 +290,8 @@ pub(crate) fn end_of(header: &BatchHeader) -> Offset {
     header.last_offset().checked_add(1).unwrap_or(Offset::MAX)
 }
 
-/// Returns the offsets that compaction may have emptied between the previous batch, which ends at `next`, and this
-/// batch. If this batch has no records, its own offsets are included.
+/// Returns the offsets whose records compaction may have removed: those from `next`, the offset after the previous
+/// batch, up to the start of the batch with `header`. If that batch has no records, its own offsets are included.
 pub(crate) fn missing_offsets(next: Offset, header: &BatchHeader) -> Range<Offset> {
     next..if header.record_count == 0 { end_of(header) } else { header.first_offset() }
 }

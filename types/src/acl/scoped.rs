@@ -22,8 +22,9 @@ pub enum ScopeRule {
     Filtered,
     /// The operation is allowed only if the token's scope includes the action and every resource that the request uses.
     WithinScope,
-    /// A token with a restricted scope may use the operation, because it affects only what belongs to that token. This
-    /// means the token itself, tokens created from it, its connection, and anything started with the same scope.
+    /// A scoped token may use the operation, because the operation affects only what belongs to that token: the token
+    /// itself, tokens created from it, its connection, and anything that was started with the same scope, such as a
+    /// transaction.
     OwnState,
     /// A token with a scope can never use the operation.
     Refused,

@@ -117,12 +117,12 @@ fn check_timestamp(record: &Record<'_>) -> Result<(), &'static str> {
     if is_valid { Ok(()) } else { Err("the record's timestamp is out of range") }
 }
 
-/// Makes batches copied from another log cover every offset from `expected` on, by filling the gaps before, between and
-/// after them with empty batches.
+/// Fills the offset gaps in `copies`, which are batches copied from another log, with empty batches. The result covers
+/// every offset from `expected` to the end of the last copy.
 ///
 /// # Errors
-/// [`BatchError::Rule`] if a batch overlaps the previous one or begins before `expected`; if the copies span more than
-/// [`COPIED_OFFSETS_MAX`] offsets; or if they include [`Offset::MAX`].
+/// [`BatchError::Rule`] if a batch overlaps the previous one or begins before `expected`; if the copies end more than
+/// [`COPIED_OFFSETS_MAX`] offsets after `expected`; or if they include [`Offset::MAX`].
 pub fn chain_copies(expected: Offset, copies: Vec<RecordBatch>) -> Result<Vec<RecordBatch>, BatchError> {
     let mut chain = Vec::with_capacity(copies.len());
     // Copies without records are dropped and only move `end`. One filler then covers the whole gap.

@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 /// The number of bytes at the start of a batch that the log sets on append: base offset, length and leader epoch.
 const SEQUENCED_BYTES: usize = 16;
 
-/// A batch that was fully validated or was built by the node. Only its offsets are missing.
+/// A batch that was fully validated or was built by the node, but has not yet been assigned its offsets in the log.
 #[derive(Debug, Clone)]
 pub struct RecordBatch {
     pub(super) header: BatchHeader,

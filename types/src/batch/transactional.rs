@@ -20,8 +20,8 @@ impl BatchHeader {
         self.is_control() && self.is_transactional()
     }
 
-    /// The coordinator epoch in a transaction marker; `None` for any other batch. `tail` are the last bytes of the
-    /// batch, and include its records.
+    /// The coordinator epoch in a transaction marker; `None` for any other batch. `tail` is the final part of the
+    /// batch's bytes, and must be long enough to include all of the batch's records.
     pub fn coordinator_epoch(&self, tail: &[u8]) -> Option<i32> {
         let value = marker_record(self, tail)?.value?;
         Some(i32::from_be_bytes(*value.get(2..)?.first_chunk()?))

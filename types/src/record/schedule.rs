@@ -29,7 +29,10 @@ pub struct Schedule {
 /// The error for a due time, expiry or priority header whose value is not a number in the allowed range. Holds the
 /// header's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the header {0} is not a decimal number in its range (ms since 1970 for a time, 0 to 9 for a priority)")]
+#[error(
+    "the header {0} has an invalid value; use a decimal number: milliseconds since 1970 for a time, or 0 to 9 for a \
+     priority"
+)]
 pub struct InvalidHeader(pub &'static str);
 
 impl Schedule {

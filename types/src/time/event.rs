@@ -16,8 +16,8 @@ use jiff::fmt::temporal::Pieces;
 use crate::Timestamp;
 
 /// A unit in which a Unix timestamp may be given, such as seconds or milliseconds. The unit is inferred from the
-/// number's size, so each unit has its own range of numbers (end exclusive). The divisor converts thousandths of the
-/// unit to milliseconds.
+/// number's size: this unit applies to numbers in `from..to`. Numbers are parsed into thousandths of their unit, and
+/// dividing that value by `thousandths_per_ms` gives milliseconds.
 struct Unit {
     from: u128,
     to: u128,
@@ -39,17 +39,19 @@ const DECIMALS_MAX: usize = 9;
 /// Why a text could not be parsed as an event timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EventTimeError {
-    #[error("this is not a time; use a number of s or ms since 1970, or ISO 8601 such as 2026-11-21T07:00:00Z")]
+    #[error(
+        "this is not a time; use seconds or milliseconds since 1970, or an ISO 8601 time such as 2026-11-21T07:00:00Z"
+    )]
     NotATime,
-    #[error("the time has no time zone, such as Z or +01:00 at its end")]
+    #[error("the time has no time zone; add one at the end, such as Z or +01:00")]
     NoZone,
     #[error("the time is before 1970, so it cannot be a record's timestamp")]
     Before1970,
     /// The number is ambiguous: for example, `20261121070000` may be a date written in digits or a Unix time in the far
     /// future.
     #[error(
-        "cannot parse the timestamp, because the unit of this number is not clear; use a number of s or ms since \
-         1970, or ISO 8601 such as 2026-11-21T07:00:00Z"
+        "cannot parse the timestamp, because the unit of this number is not clear; use seconds or milliseconds since \
+         1970, or an ISO 8601 time such as 2026-11-21T07:00:00Z"
     )]
     UnclearUnit,
 }

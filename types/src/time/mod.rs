@@ -74,7 +74,8 @@ pub trait Clock: Send + Sync + fmt::Debug {
         let wall = self.wall();
         TimeBounds { earliest: wall, latest: wall }
     }
-    /// The current time to use when computing the age of a stored timestamp. It excludes recent jumps of the clock.
+    /// The current time to use when computing the age of a stored timestamp. An implementation may subtract recent
+    /// forward jumps of the clock, so that such a jump does not make data expire early.
     fn time_for_ages(&self) -> Timestamp {
         self.wall()
     }

@@ -30,7 +30,8 @@ pub(super) const STREAM: &str = "x-tidegate-stream";
 /// The name, type and description of each header.
 type Headers = &'static [(&'static str, Kind, &'static str)];
 
-/// Pairs a request parameter with the response headers to document for the operations that accept it.
+/// Each entry has the name of a request parameter and a list of response headers. Those headers are added to the
+/// documentation of the operations that accept the parameter.
 const RESPONSE_HEADERS: &[(&str, Headers)] = &[
     (
         "Idempotency-Key",
@@ -144,7 +145,8 @@ fn declare_headers(operation: &mut Operation) {
     }
 }
 
-/// Sets the maximum of integers in headers, which utoipa's annotations cannot do.
+/// Adds a `maximum` to the schema of each 64-bit integer response header that has none, because utoipa's annotations
+/// cannot set one on a header.
 fn bound_headers(operation: &mut Operation) {
     let responses = operation.responses.responses.values_mut().filter_map(|response| match response {
         RefOr::T(response) => Some(response),
@@ -159,11 +161,11 @@ fn bound_headers(operation: &mut Operation) {
     }
 }
 
-/// Returns every schema reference (`$ref`) that is reachable from the operations' `field`, which is `requestBody` or
-/// `responses`.
+/// Returns every schema reference (`$ref`) that the operations use, directly or indirectly, in their requests or in
+/// their responses. `field` selects which: it is `requestBody` or `responses`.
 ///
 /// # Panics
-/// Never, because the document has only strings, numbers and lists.
+/// If `document` cannot be serialized as JSON, which is not expected for any OpenAPI document.
 pub(super) fn references_of(document: &OpenApi, field: &str) -> BTreeSet<String> {
     let document = serde_json::to_value(document).unwrap_or_else(|error| panic!("the document is JSON: {error}"));
     let mut found = BTreeSet::new();

@@ -9,10 +9,10 @@ use tidegate_kafka::wire::{Body, Request, WireError};
 
 use crate::{admin, cluster, groups, offsets, records, shares, transactions};
 
-/// Decodes a request. The future handles it, and returns the body of its response.
+/// Decodes a Kafka request, and returns a future that runs the request's handler and yields the response body.
 ///
 /// # Errors
-/// The request is malformed, or is not served.
+/// The request is malformed, or this function has no handler for its type.
 pub fn dispatch<'c>(
     context: &'c Context,
     request: &Request,

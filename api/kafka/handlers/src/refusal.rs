@@ -31,7 +31,8 @@ impl From<Error> for Refusal {
     }
 }
 
-/// Validates a group id. The caller supplies the error, because Kafka uses a different one for each request.
+/// Validates a group id. `otherwise` is the error to return if the id is invalid. The caller chooses it, because
+/// Kafka's error code for an invalid group id depends on the request type.
 pub(super) fn group_id(name: &str, otherwise: ResponseError) -> Result<GroupId, Refusal> {
     GroupId::new(name).map_err(|error| Refusal::new(otherwise, &format!("the group id is invalid: {error}")))
 }

@@ -36,7 +36,8 @@ const BUFFER_FACTOR: usize = 256;
 const FIRST_BUFFER_BYTES: usize = 2 << 20;
 /// The lowest rate at which a client may send a request.
 const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
-/// How far a client that is sending a request may fall behind the minimum rate, `BYTES_PER_SECOND_MIN`.
+/// A client must send a request at `BYTES_PER_SECOND_MIN` or faster. Its connection times out if it falls behind that
+/// rate by more than this time.
 const LAG_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Frame {

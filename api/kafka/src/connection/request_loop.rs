@@ -296,7 +296,8 @@ impl<'c> RequestLoop<'c> {
         Ok(body)
     }
 
-    /// Checks the credential, and waits for the caller's quota and for the memory of the decoded request.
+    /// Checks the caller's credential, waits until the caller's quota admits the request, and then reserves the memory
+    /// that the decoded request needs.
     async fn admit(&mut self, request: &Request, frame: Frame) -> Result<(Context, Admitted), Closed> {
         let checked = self.login.check().await;
         let context = self.context(request);

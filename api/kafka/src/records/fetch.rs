@@ -22,8 +22,9 @@ const TOPIC_ID_VERSION: i16 = 13;
 const WITHOUT_SESSION: i32 = -1;
 const NEW_SESSION: i32 = 0;
 
-/// Limits a fetch response to this many seconds' worth of the caller's byte quota. After a larger response, the next
-/// fetch would be throttled for longer, and clients give up on a request after 30 s.
+/// Limits a fetch response to this many seconds' worth of the caller's byte quota. A response that exceeds the quota
+/// delays the next fetch in proportion to its size, and that delay must stay below the 30 s after which clients give up
+/// on a request.
 const QUOTA_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The number of fetch sessions that this process has created.

@@ -9,7 +9,8 @@ use tidegate_types::{LeaderEpoch, PartitionIndex};
 
 use crate::errors::code;
 
-/// Converts a partition index. A negative index maps to an index that no topic has.
+/// Converts Kafka's signed partition index to a `PartitionIndex`. A negative index becomes 2³¹ or more, which is beyond
+/// the partitions of any topic.
 pub fn partition(index: i32) -> PartitionIndex {
     PartitionIndex::new(index.cast_unsigned())
 }

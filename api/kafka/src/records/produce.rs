@@ -146,7 +146,8 @@ fn append_code(error: &Error) -> i16 {
     }
 }
 
-/// Maps a batch error to Kafka's code. Clients retry a corrupt batch, and split a batch that is too large.
+/// Maps a batch error to Kafka's error code. The code determines what the client does next: it retries the batch after
+/// `CORRUPT_MESSAGE`, and splits the batch after `MESSAGE_TOO_LARGE`.
 fn batch_error(error: &BatchError) -> Kafka {
     match error {
         BatchError::Crc { .. } | BatchError::Length(_) => Kafka::CorruptMessage,

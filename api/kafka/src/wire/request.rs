@@ -13,10 +13,11 @@ const ELEMENT_BYTES: usize = 256;
 /// Why a frame cannot be read or written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    #[error("this node does not serve version {version} of request {key} (a Kafka API key)")]
+    #[error("this node does not serve version {version} of the Kafka request type with API key {key}")]
     Unknown { key: i16, version: i16 },
-    /// The client's `ApiVersions` request is too new. The response lists the versions that the client can use instead.
-    #[error("this node does not serve this version of ApiVersions")]
+    /// The client sent `ApiVersions` in a version that is newer than this node supports. The response lists the
+    /// versions that the client can use instead.
+    #[error("this node does not serve the requested version of ApiVersions; use an older version")]
     NewerClient { correlation_id: i32 },
     #[error("a request frame is too short to contain an API key and a version")]
     Unnamed,

@@ -159,7 +159,8 @@ impl IssuerConfig {
     }
 }
 
-/// Parses a URL, and requires HTTPS or loopback so that nobody on the network can tamper with the server's responses.
+/// Parses a URL, and rejects it unless it uses HTTPS, or HTTP to a loopback address. This ensures that nobody on the
+/// network can tamper with the server's responses.
 pub(super) fn safe_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).map_err(|error| format!("this is not a URL: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {

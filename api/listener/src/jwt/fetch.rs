@@ -136,7 +136,8 @@ impl Provider {
     }
 }
 
-/// The URL of the keys in the discovery document of `issuer`.
+/// Extracts the URL of the issuer's public keys from an OpenID discovery document. Fails if the document names an
+/// issuer other than `issuer`.
 pub(super) fn jwks_uri(document: &Value, issuer: &str) -> Result<Url, String> {
     if document["issuer"] != issuer {
         return Err(format!(

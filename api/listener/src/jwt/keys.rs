@@ -107,8 +107,9 @@ impl KeySet {
         self.0.iter().filter(move |key| key.algorithms.contains(&signed.algorithm) && has_id(key)).take(CANDIDATES_MAX)
     }
 
-    /// Returns the key that signed a token, or `None` if the signer may be a key outside this set. Can take a few
-    /// milliseconds.
+    /// Returns the digest of the key in this set that signed a token. Returns `None` if no key verifies the signature
+    /// and the token does not name one of the keys by its `kid`, because the token may then have been signed with a key
+    /// that is not in this set. Can take a few milliseconds.
     ///
     /// # Errors
     /// The token names a key in this set, but that key did not sign it.

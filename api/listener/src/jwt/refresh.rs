@@ -23,7 +23,8 @@ const WAITING_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 struct State {
-    /// The issuer's public keys from the last successful download. The pointer changes only if the keys do.
+    /// The issuer's public keys from the last successful download. The `Arc` is replaced only when a download returns
+    /// different keys, so comparing pointers shows whether the keys have changed.
     keys: Arc<KeySet>,
     /// The outcome of the last download of the issuer's public keys; `None` before the first one ends.
     outcome: Option<Result<(), String>>,

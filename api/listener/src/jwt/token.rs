@@ -36,7 +36,8 @@ pub(super) struct Signed {
     pub(super) signature: String,
 }
 
-/// Splits a token. The second result is the payload, a JSON object that nothing has verified yet.
+/// Splits a token. Returns the data needed to check its signature, and its payload as a JSON object. The payload has
+/// not been verified yet.
 pub(super) fn parse(token: &str) -> Result<(Signed, Value), JwtError> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err(JwtError::Invalid("the token is longer than 16384 bytes"));

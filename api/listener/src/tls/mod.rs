@@ -86,7 +86,8 @@ impl Tls {
         }
     }
 
-    /// Performs a client handshake. The listener's certificate must be valid for the host of `address` (`host:port`).
+    /// Performs the client side of a TLS handshake with another node. That node's certificate must be valid for the
+    /// host of `address` (`host:port`).
     ///
     /// # Errors
     /// The host is not a valid name, or the handshake fails.
@@ -108,8 +109,8 @@ impl Tls {
     }
 }
 
-/// Writes the last bytes, and reads until the other side closes. Closing with unread bytes would reset the connection,
-/// and the other side could lose the response or the TLS alert.
+/// Sends `last` as the connection's final bytes, and then discards incoming data until the other side closes. Closing
+/// with unread bytes would reset the connection, and the other side could lose the response or the TLS alert.
 async fn close(mut stream: TcpStream, last: &[u8]) -> io::Result<u64> {
     stream.write_all(last).await?;
     stream.shutdown().await?;

@@ -23,7 +23,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tidegate_cluster::stored::Pieces;
 use tidegate_cluster::{FileRange, FileRanges};
 
-/// The longest part of a file that is sent at once, and read ahead from a slow disk.
+/// File data is sent in pieces of at most this size. It is therefore also the most that is read ahead at a time from a
+/// slow disk.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// The memory behind placeholders, the dummy slices that hyper is given in place of file data. Only its addresses

@@ -148,7 +148,8 @@ pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
     start + short.unwrap_or_else(|| plain_length(rest))
 }
 
-/// Finds the first quote, backslash or control character, 8 bytes at a time. A shorter remainder is not searched.
+/// Finds the first quote, backslash or control character, 8 bytes at a time. If the length of `bytes` is not a multiple
+/// of 8, the bytes left over at the end are not searched.
 #[inline(always)]
 fn special_in_words(bytes: &[u8]) -> Option<usize> {
     for (index, word) in bytes.as_chunks().0.iter().enumerate() {

@@ -175,8 +175,9 @@ pub(super) async fn produce_body(
     Ok(if reads_events { without_body(response) } else { response })
 }
 
-/// Whether the client treats the response body as a reply event. Knative signals this with `Prefer: reply`; it treats
-/// any other body as a failure and resends the event.
+/// Whether the client expects any response body to be a CloudEvent sent in reply. Knative signals this with
+/// `Prefer: reply`. Such a client must get a response without a body, because Knative treats a body that is not an
+/// event as a failed delivery and sends its event again.
 fn prefers_reply(headers: &HeaderMap) -> bool {
     let preferences = headers
         .get_all(PREFER)

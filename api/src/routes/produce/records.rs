@@ -50,9 +50,10 @@ pub(crate) struct ProduceToPartitionQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
-    /// Makes the write conditional: the offset up to which the client has read the partition. If there is a record at
-    /// or after this offset, or the log ends before it, nothing is written and the response is 409 `offset-mismatch`.
-    /// While a transaction is open in the partition, the response is 409 `transaction-conflict`.
+    /// Makes the write conditional. Set this to the offset that the client would read next in the partition. If the
+    /// partition has a record at or after this offset, or its log ends before this offset, nothing is written and the
+    /// response is 409 `offset-mismatch`. While a transaction is open in the partition, the response is 409
+    /// `transaction-conflict`.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }

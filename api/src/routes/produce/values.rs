@@ -156,9 +156,9 @@ enum ReceivedBody {
     Lines(BodyLayout, Box<BodyLines>),
 }
 
-/// Reads the body whole, or returns a reader that yields its lines as they arrive. A body that is declared as JSON or
-/// starts like a JSON array is read whole. So is the body of a request with a `Content-Length`, an idempotency key or
-/// `expected_offset`.
+/// Either reads the whole body into memory, or returns a reader that yields its lines as they arrive. The whole body is
+/// read if it is declared as JSON, if it has no declared layout and starts like a JSON array, or if the request has a
+/// `Content-Length`, an idempotency key or `expected_offset`.
 async fn read(
     state: &ApiState,
     parts: &Parts,

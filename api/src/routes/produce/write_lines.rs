@@ -114,7 +114,8 @@ struct Stopped {
     error: ApiError,
 }
 
-/// The index and the error of the first line that could not be written. The index is within a group of lines.
+/// The first line of a streamed produce request that could not be written, and its error. `index` is the line's
+/// position among the lines that are written together, not in the whole body.
 struct BadLine {
     index: usize,
     error: ApiError,
@@ -173,7 +174,8 @@ impl OpenStream {
         failure.map_or(Ok(()), |error| Err(Stopped { line: piece.first_line + end as u64, error }))
     }
 
-    /// Produces the lines in one write. If any is invalid, none is written, but the write itself can fail partway.
+    /// Produces the lines in one write. If any line is invalid, none is written. If all are valid and the write then
+    /// fails, some of them may have been written.
     async fn write_lines(&mut self, gateway: &Gateway, lines: &[Bytes], first_line: u64) -> Result<(), BadLine> {
         let request_bytes = lines.iter().map(Bytes::len).sum();
         let options = ProduceOptions {
@@ -212,8 +214,9 @@ impl OpenStream {
 
     /// Parses lines into a produce request. A line that the topic rejects is normally an error.
     ///
-    /// With an `Idempotency-Key`, parsing continues, and the first rejected line is returned with the request. The
-    /// request may be a retry of lines that were written before the topic's config changed, and must then succeed.
+    /// With an `Idempotency-Key`, such a line does not stop the parsing. Instead, the error for the first rejected line
+    /// is returned together with the produce request. This is because the request may be a retry of lines that were
+    /// already written before a change of the topic's config made them invalid, and such a retry must succeed.
     fn read_lines<'g>(
         &mut self,
         gateway: &'g Gateway,

@@ -25,8 +25,9 @@ use crate::search::layout::{CSV_HEADER, Layout};
 use crate::search::{Conditions, Order, Search, Stop};
 use crate::state::ApiState;
 
-/// The maximum number of records that an export reads at a time. It is large because every read decompresses one batch
-/// of each partition again. The byte limit is reached first unless the records are tiny.
+/// The maximum number of records in one page of an export. Pages are large because a batch that spans two pages is
+/// decompressed twice, which can happen in every partition at every page boundary. Unless the records are tiny, a page
+/// reaches its byte limit before this limit.
 const PAGE_RECORDS: usize = 50_000;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {

@@ -92,7 +92,7 @@ struct SearchPage {
     /// The records, in offset order within each partition. Partitions are merged by timestamp.
     #[schema(value_type = Vec<FetchedRecord>)]
     records: [u8; 0],
-    /// The number of records that this response covers, whether or not they match.
+    /// The number of records that were searched for this response, whether or not they match.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     scanned_records: u64,
     /// The number of records for which evaluating `filter` caused an error. They count as not matching.

@@ -41,10 +41,11 @@ use crate::state::ApiState;
 
 const EVENT_BYTES_DEFAULT: usize = 60_000;
 const HEARTBEAT: Duration = Duration::from_secs(3);
-/// The number of keep-alive comments after which a server-sent events stream sends a blank line. Without it, some
-/// clients would count all the comments as part of the next event.
+/// A server-sent events stream sends a blank line, which ends an event, after this many keep-alive comments. Without
+/// the blank line, some clients would count all the comments as part of the next event.
 const COMMENTS_MAX: u32 = 1_000;
-/// Unlimited flow control credit. HTTP streams rely on TCP instead, as hyper asks for a frame only when it can write.
+/// Flow control credit that never runs out. HTTP streams need no credit, because TCP already slows them down for a slow
+/// client: hyper asks for the next frame only when it can write to the connection.
 const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {

@@ -40,12 +40,13 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 ///
 /// One socket can carry subscriptions, consumer group members, produce requests and transactions.
 ///
-/// The subprotocol is `tidegate.v1.json` (the default; text messages) or `tidegate.v1.bin` (binary messages: the length
-/// of the frame in 4 bytes, big-endian, the frame, and record batches). The first frame is `hello`. `/asyncapi.json`
-/// describes the frames.
+/// The subprotocol is `tidegate.v1.json` (the default) or `tidegate.v1.bin`. With the first, each message is text and
+/// contains one JSON frame. With the second, each message is binary and contains the length of the JSON frame (4 bytes,
+/// big-endian), then the frame, then any record batches. The first frame is `hello`. `/asyncapi.json` describes the
+/// frames.
 ///
-/// If the node requires credentials, a browser offers the subprotocol `bearer.TOKEN` in addition to one of these two,
-/// or sends `token` in `hello`.
+/// If the node requires credentials, a browser can send its token in two ways: by offering the subprotocol
+/// `bearer.TOKEN` in addition to the JSON or binary subprotocol, or in the field `token` of the `hello` frame.
 #[utoipa::path(
     get, path = "/v1/ws", operation_id = "openSocket", tag = "live",
     responses((status = 101, description = "The connection is a WebSocket from now on"))

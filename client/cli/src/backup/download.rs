@@ -243,8 +243,9 @@ impl<'r> Download<'r> {
 
     /// Copies a partition's records from the end of its existing backup (`found`) up to offset `latest`.
     ///
-    /// If copying fails, the batches copied so far normally stay in the backup. A partial copy never replaces a
-    /// complete one, however.
+    /// If copying fails, the batches copied so far stay in the backup. The exception is a partition that is being
+    /// copied again in full, as a compacted partition is: the backup keeps the earlier copy until the new one is
+    /// complete.
     async fn partition(
         &mut self,
         target: SourcePartition<'_>,

@@ -66,8 +66,9 @@ pub(super) struct OffsetRestore<'r> {
     pub(super) output: &'r Output,
     pub(super) topic: &'r str,
     pub(super) backup: &'r TopicBackup,
-    /// Whether a group's existing committed offsets take precedence over those in the backup. True if the topic was
-    /// never lost or was fully restored earlier, because the existing offsets are then newer.
+    /// Whether a group's committed offsets in the cluster take precedence over those in the backup. True if the
+    /// original topic still exists or an earlier restore completed the topic, because the cluster's offsets are then
+    /// newer.
     pub(super) keeps_present: bool,
 }
 

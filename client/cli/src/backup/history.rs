@@ -18,8 +18,9 @@ pub(super) async fn read(client: &Client, retry: RetryLimit<'_>, topic: &str) ->
     retry.call(async || client.topic_history(topic).await).await
 }
 
-/// Returns the id of the topic's current log, which changes when the topic is deleted and recreated. Returns `topic_id`
-/// if `history` is empty, as it is after an interrupted backup run.
+/// Returns the id of the topic's current log, which is the first log in `history`. A topic that is deleted and
+/// recreated has a new log id. If `history` is empty, as it is after an interrupted backup run, returns `topic_id`
+/// instead.
 pub(super) fn log_id<'h>(history: &'h TopicHistory, topic_id: &'h str) -> &'h str {
     history.logs.first().map_or(topic_id, |log| &log.log_id)
 }

@@ -187,7 +187,7 @@ impl Backup {
     /// Returns the text of the manifest.
     ///
     /// # Errors
-    /// None in practice.
+    /// Returns an error if serializing the manifest to JSON fails, which is not expected to happen.
     pub(super) fn to_text(&self) -> serde_json::Result<String> {
         let backup = RawValue::from_string(serde_json::to_string_pretty(self)?)?;
         let xxh3 = hex(Checksum::of(backup.get().as_bytes()));

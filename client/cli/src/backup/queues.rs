@@ -264,8 +264,8 @@ impl<'r> QueueRestore<'r> {
     /// Checks that a queue which already exists in the cluster does not conflict with the restore.
     ///
     /// The queue must not have the same name as a consumer group in the backup. If the queue reads a restored topic and
-    /// the backup lacks the queue's state for that topic, the queue must also be paused. Otherwise it would deliver
-    /// acknowledged records again.
+    /// the backup lacks the queue's state for that topic, the queue must also be paused. If it were running, it would
+    /// deliver all restored records, including those that had been acknowledged before the backup.
     fn check_present(&self, Queue { name, settings, .. }: &Queue, plan: Option<&QueuePlan<'_>>) -> Result<(), Failure> {
         if self.topics.iter().any(|topic| self.backup.topics[*topic].groups.contains_key(name)) {
             return Err(Failure::Local(format!(

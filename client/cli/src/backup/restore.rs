@@ -194,8 +194,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the decrypted accounts (users, keys, ACLs and quotas) to restore. Returns `None` if the backup has none,
-    /// if they are skipped, or if they came from the target cluster itself, which already has newer accounts.
+    /// Returns the decrypted accounts (users, keys, ACLs and quotas) to restore. Returns `None` if the backup has no
+    /// accounts, or if the restore runs without `--key-file` and is allowed to skip them. Also returns `None` if the
+    /// accounts were backed up from the target cluster itself, because they may include keys that it has since revoked.
     fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
         let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
         let had_accounts = self.backup.access.is_some_and(|access| access != AccessMode::Open);

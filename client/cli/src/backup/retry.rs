@@ -72,7 +72,8 @@ impl Attempts<'_> {
     }
 }
 
-/// Converts an error whose code is in `codes` to `Ok(None)`.
+/// Returns `Ok(None)` if `result` is an error with one of the given `codes`. Other errors are returned unchanged, and a
+/// successful value is wrapped in `Some`.
 pub(super) fn unless<T>(codes: &[ErrorCode], result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(Failure::Client(Error::Problem(problem)))

@@ -120,7 +120,7 @@ impl Load {
         self.duration.or(if self.records.is_none() { Some(DURATION_DEFAULT) } else { None })
     }
 
-    /// Refuses contradictory arguments.
+    /// Checks that the benchmark's arguments are valid together. `fetches` is true for a benchmark that reads records.
     ///
     /// # Errors
     /// A message that says what to change.

@@ -11,7 +11,7 @@ use tidegate_transfer::failure::Failure;
 /// The size limit for a result file. Every valid result is smaller.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// Writes a result to `path`.
+/// Writes a benchmark's result to the file at `path`.
 ///
 /// # Errors
 /// A message with the path.

@@ -103,7 +103,7 @@ pub(crate) fn run(arguments: &Arguments, invocation: &Invocation) -> Result<(), 
 }
 
 /// Ends the output, for example with a JSON array's closing bracket, so that it can be parsed even after an error.
-/// Returns the first error.
+/// Returns the error in `result` if there is one, and otherwise any error from ending the output.
 pub(crate) fn finish(result: Result<(), Failure>, show: &mut RecordOutput<'_>) -> Result<(), Failure> {
     match result {
         // Without records there is no output to complete.

@@ -39,7 +39,7 @@ struct Lag {
     topics: BTreeMap<String, u64>,
 }
 
-/// The number of partitions whose lag is unknown, if there are any.
+/// Returns the number of the group's partitions whose lag is unknown; `None` if that number is zero.
 pub(super) fn unavailable(group: &GroupDescription) -> Option<u64> {
     Some(group.partitions.iter().filter(|at| at.lag_records.is_none()).count() as u64).filter(|count| *count > 0)
 }

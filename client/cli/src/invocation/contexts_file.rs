@@ -57,7 +57,7 @@ struct Context {
     login: Option<Login>,
 }
 
-/// The credential that `login` stores. The token replaces any `Authorization` header.
+/// The token that `tidegate login` saves in a context. It is sent instead of any `Authorization` header saved there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Login {
@@ -275,7 +275,8 @@ impl Contexts {
     }
 }
 
-/// Removes the wrong value from a message such as `invalid type: string "…", expected a map`: it may be a secret.
+/// Removes the offending value from a parse error such as `invalid type: string "…", expected a map`, because the value
+/// may be a secret.
 fn without_value(message: &str) -> String {
     match (message.split_once(": "), message.rsplit_once(", expected ")) {
         (Some((problem, _)), Some((_, expected))) => format!("{problem}, expected {expected}"),

@@ -131,9 +131,10 @@ impl Invocation {
 
     /// Returns the server, and the headers and certificates to use with it.
     ///
-    /// Flags take precedence, then environment variables, then the saved context. A context selected with `--context`
-    /// ranks above the environment variables. If the server is given as a URL, any token that `tidegate login` saved
-    /// for that URL takes the place of the context.
+    /// Headers and certificates given in flags override those in environment variables, which override those saved in
+    /// the context. As an exception, a context selected with the `--context` flag overrides the environment variables.
+    /// If the server is given as a URL instead of a context name, saved credentials are used only if `tidegate login`
+    /// has stored a token for that URL.
     pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
         let AccessOverrides { flags, variables } = &self.given;
         // A command with a URL does not need the contexts file, so an invalid file is ignored here.

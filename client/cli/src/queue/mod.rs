@@ -71,7 +71,7 @@ pub(crate) enum QueueCommand {
     /// Resume a paused queue's deliveries
     #[command(after_help = "Examples:\n  tidegate queue resume mail")]
     Resume(Name),
-    /// Move a queue to a new position, discarding the state of its unfinished records
+    /// Set the position from which a queue reads its topics, discarding the delivery state of its unfinished records
     #[command(
         after_help = "Examples:\n  tidegate queue seek mail --to end --yes\n  tidegate queue seek mail --to 2h --yes"
     )]

@@ -225,8 +225,8 @@ impl<'r> Running<'r> {
         Ok(running)
     }
 
-    /// Waits for the command to exit. Its process id cannot be reused until it is reaped here, so a kill never hits an
-    /// unrelated process.
+    /// Waits for the child process to exit, and then reaps it. The process is marked as ended before reaping frees its
+    /// id for reuse, so dropping this value never kills an unrelated process that has the same id.
     async fn end(mut self) -> std::io::Result<ExitStatus> {
         let id = Pid::from_child(&self.child);
         let (ended, has_ended) = tokio::sync::oneshot::channel();

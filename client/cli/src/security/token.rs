@@ -81,7 +81,7 @@ pub(crate) struct TokenArguments {
     /// Allow reading only records that match this CEL expression
     #[arg(long, value_name = "EXPRESSION", requires = "actions")]
     filter: Option<String>,
-    /// Allow the credential to create tokens even though --action restricts it
+    /// Allow the credential to create tokens, which a credential restricted with --action otherwise cannot do
     #[arg(long)]
     can_mint: bool,
     #[command(flatten)]
@@ -162,7 +162,8 @@ pub(crate) fn run(command: &TokenCommand, invocation: &Invocation) -> Result<(),
     }))
 }
 
-/// Warns about the queues that a revocation stopped and the transactions that it aborted.
+/// Warns about the side effects of revoking a credential: queues that no longer send pushes or dead letters, and open
+/// transactions that were aborted.
 pub(super) fn warn_of_effects(revocation: &Revocation, output: &Output) {
     for queue in &revocation.stalled_queues {
         output.warning(&format!(

@@ -11,7 +11,7 @@ const UNITS: [(&str, u64); 8] = [
     ("GiB", 1 << 30),
 ];
 
-/// Parses a whole number with an optional, case-insensitive unit.
+/// Parses a size, such as `10MiB`, into bytes. The size is a whole number with an optional, case-insensitive unit.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim_start()));

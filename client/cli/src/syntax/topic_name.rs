@@ -20,7 +20,8 @@ pub(crate) struct TopicName {
     pub(crate) topic: String,
 }
 
-/// Validates a topic name. The name becomes part of the request path, which arbitrary text could alter.
+/// Validates a topic name. The name is inserted into the URL path of requests, so unchecked text could make a request
+/// go to a different path.
 pub(crate) fn parse(text: &str) -> Result<String, NameError> {
     tidegate_types::TopicName::new(text).map(String::from)
 }

@@ -224,7 +224,8 @@ pub(super) async fn delete(client: &Client, arguments: &DeleteArguments, output:
     show(&done, output)
 }
 
-/// Makes a change and shows it. A change that can delete records needs `yes`.
+/// Applies a change to a topic, and prints what changed. If the change can delete records and `yes` is false, only
+/// prints the planned change and returns an error.
 async fn apply(client: &Client, plan: Plan, change: &TopicChange, yes: bool, output: &Output) -> Result<(), Failure> {
     if plan.destroys() && !yes {
         show(&[plan], output)?;
@@ -239,7 +240,8 @@ async fn apply(client: &Client, plan: Plan, change: &TopicChange, yes: bool, out
     show(&[plan], output)
 }
 
-/// Returns the cluster's defaults, keyed by topic config name. They are needed only when a config is reset.
+/// Returns the default topic configs that are set on the cluster, keyed by topic config name. The defaults are needed
+/// only to reset a config, so the result is empty unless `wanted` resets one (has a `None` value).
 pub(super) async fn defaults(
     client: &Client,
     wanted: &BTreeMap<String, Option<String>>,

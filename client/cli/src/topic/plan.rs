@@ -233,8 +233,8 @@ pub(super) fn delete(live: &TopicDescription) -> Plan {
     Plan::of(&live.name, "delete", vec![change])
 }
 
-/// An upper bound on the number of records in the partitions whose offsets are known: the sum of each high watermark
-/// minus the log start offset.
+/// Returns an upper bound on the number of records in the topic: the high watermark minus the log start offset, summed
+/// over the partitions. Partitions whose offsets are unknown are not counted.
 pub(super) fn records(topic: &TopicDescription) -> u64 {
     topic.partitions.iter().filter_map(|p| Some(p.latest_offset?.saturating_sub(p.earliest_offset?))).sum()
 }

@@ -161,8 +161,9 @@ fn check_partitions(count: u32) -> Result<(), Failure> {
     Err(Failure::Local(format!("a topic must have 1 to {most} partitions, not {count}")))
 }
 
-/// Validates configs locally: each key against the existing topic's config keys, and each value against the config's
-/// definition.
+/// Validates the `wanted` topic configs without contacting the server. Each key must be one that the existing topic
+/// (`live`) lists or, for a new topic, one that this program knows. Values of keys that this program knows must be
+/// valid.
 fn check_configs(live: Option<&TopicDescription>, wanted: &BTreeMap<String, Option<String>>) -> Result<(), Failure> {
     for (key, value) in wanted {
         let known: Vec<&str> = match live {

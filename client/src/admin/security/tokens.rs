@@ -167,7 +167,7 @@ impl Client {
         self.send(&Call::new(Method::GET, ["security", "whoami"])).await?.json()
     }
 
-    /// Creates a token of the caller's principal.
+    /// Creates a token that authenticates as the caller's principal.
     ///
     /// # Errors
     /// Fails with `forbidden` if the token could do more than the caller, or if the caller may not create tokens. The

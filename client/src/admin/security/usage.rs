@@ -31,8 +31,8 @@ pub struct ProducerName {
 }
 
 impl Client {
-    /// Returns the resource usage of all users, or of `principal`: the 1,000 entries that are closest to their limits.
-    /// Memory usage covers only the node that responds.
+    /// Returns the resource usage of all users, or only of `principal`. The result is limited to the 1,000 entries that
+    /// are closest to their limits. Memory usage covers only the node that responds.
     ///
     /// # Errors
     /// Only the common request errors.

@@ -299,8 +299,8 @@ fn result_of(delivery: &mut Delivery) -> Option<Result<RecordPosition, ProducerE
     }
 }
 
-/// Acknowledged records are written once and in order, and results are correct, whatever the network, the servers and
-/// the clock do.
+/// Acknowledged records are written once and in order, and the producer reports the correct result for each record,
+/// whatever the network, the servers and the clock do.
 #[test]
 fn once_and_in_order() {
     let histories = test_volume(2_000, 15_000);

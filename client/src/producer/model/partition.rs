@@ -190,8 +190,9 @@ impl Partition {
         (own().count() > BUFFERED_MAX).then(|| (self.buffered.remove(last).message, Response::Gap(expected)))
     }
 
-    /// Removes and returns a buffered out-of-order request whose wait has timed out. If the partition does not know the
-    /// producer yet, returns instead the producer's buffered request that has the lowest sequence number.
+    /// Removes and returns the next buffered out-of-order request to process; `None` if no request's wait has timed
+    /// out. Normally this is the request that timed out. If the partition has no state for that request's producer, it
+    /// is instead the buffered request with the lowest sequence number for the same producer id and epoch.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Message> {
         self.forget(now);
         let due = self.buffered.iter().position(|buffered| buffered.until <= now)?;

@@ -215,10 +215,10 @@ fn problem(status: u16, body: &[u8]) -> Problem {
 }
 
 impl HttpResponse {
-    /// Parses a number in a header.
+    /// Parses the value of the response header `name` as a number.
     ///
     /// # Errors
-    /// [`Error::BadResponse`] if the header is missing.
+    /// [`Error::BadResponse`] if the header is missing or is not a number.
     pub(crate) fn number(&self, name: &'static str) -> Result<u64, Error> {
         let text = self.headers.get(name).and_then(|value| value.to_str().ok());
         text.and_then(|text| text.parse().ok())

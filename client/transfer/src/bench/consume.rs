@@ -80,7 +80,8 @@ impl ConsumeRun {
     /// Prepares the shared state of the benchmark's consumers.
     ///
     /// # Errors
-    /// None in practice.
+    /// Fails only if the latency histogram cannot be created, which does not happen because its bounds are valid
+    /// constants.
     pub fn new(
         pages: Pages,
         starts: Vec<u64>,
@@ -99,10 +100,11 @@ impl ConsumeRun {
         })
     }
 
-    /// Fetches until the schedule ends. Each connection starts at a different partition, if there are enough.
+    /// Fetches until the schedule ends. The connections are assigned to the topic's partitions round-robin.
     ///
     /// # Errors
-    /// Only internal errors. Server errors are reported in the result.
+    /// Fails only for a local problem, such as a panic in a task. Failed requests are reported in the returned
+    /// `Consumed` value instead.
     pub fn run(self, connections: Vec<Connection>) -> LocalBoxFuture<'static, Result<Consumed, Failure>> {
         Box::pin(self.run_workers(connections))
     }

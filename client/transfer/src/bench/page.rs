@@ -39,7 +39,8 @@ impl Pages {
         Self { node: node.clone(), topic: topic.to_owned(), form, records, bytes }
     }
 
-    /// Fetches the page at `offset`. Waits up to `wait_ms` for records.
+    /// Sends one fetch request for the records of `partition` that start at `offset`. Waits up to `wait_ms` for
+    /// records.
     ///
     /// # Errors
     /// If the request fails.

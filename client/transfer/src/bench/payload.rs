@@ -37,7 +37,7 @@ pub struct Shape {
     /// Padding text. Each value uses a different slice of it.
     filler: String,
     filler_bytes: usize,
-    /// The timestamp in stored batches, in milliseconds since 1970.
+    /// The timestamp given to every record when the request body is a binary record batch, in milliseconds since 1970.
     timestamp: i64,
 }
 

@@ -126,7 +126,8 @@ impl ProduceRun {
     /// Sends until the schedule ends, with one request at a time for each of `senders`.
     ///
     /// # Errors
-    /// Only internal errors. Errors of the server are in the result.
+    /// Fails only for a local problem, such as a panic in a task. Failed requests are reported in the returned
+    /// `Produced` value instead.
     pub fn run(self, senders: Vec<Connection>) -> LocalBoxFuture<'static, Result<Produced, Failure>> {
         Box::pin(self.run_workers(senders))
     }

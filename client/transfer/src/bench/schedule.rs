@@ -167,8 +167,8 @@ async fn until(end: Option<Instant>) {
     }
 }
 
-/// Sends each due time to the channel when that time arrives. Runs on its own thread, because the runtime's timers have
-/// a resolution of only one millisecond.
+/// Paces a fixed-rate benchmark: sleeps until each request's scheduled send time, and then sends that time to the
+/// channel `due`. Runs on its own thread, because the runtime's timers have a resolution of only one millisecond.
 fn pace(start: Instant, interval: Duration, due: &mpsc::Sender<Instant>) {
     for n in 0_u64.. {
         let next = start + times(interval, n);

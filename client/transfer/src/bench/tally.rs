@@ -64,7 +64,8 @@ impl RequestStats {
     /// Creates empty statistics. `counts_from` is the end of the warm-up.
     ///
     /// # Errors
-    /// None in practice, because the bounds of the histogram are constants.
+    /// Fails only if the latency histogram cannot be created, which does not happen because its bounds are valid
+    /// constants.
     pub fn new(counts_from: Instant) -> Result<Self, hdrhistogram::CreationError> {
         let latencies = Histogram::new_with_bounds(1, u64::try_from(LATENCY_MAX.as_nanos()).unwrap_or(u64::MAX), 3)?;
         Ok(Self {
@@ -112,7 +113,8 @@ impl RequestStats {
         self.latencies.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Records the end-to-end latency of a record that was due at `due` and received at `now`.
+    /// Records the end-to-end latency of a record that was scheduled to be sent at `due` and that a consumer received
+    /// at `now`.
     pub fn seen(&mut self, due: Instant, now: Instant, bytes: u64) {
         if due >= self.counts_from {
             self.latency(now.saturating_duration_since(due));

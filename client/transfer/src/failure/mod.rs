@@ -140,7 +140,7 @@ impl Failure {
     }
 }
 
-/// Escapes control characters, which text from the node may contain.
+/// Escapes the control characters in `text`, because messages received from a node can contain them.
 fn safe(text: &str) -> String {
     visible(text.as_bytes())
 }

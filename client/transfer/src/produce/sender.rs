@@ -18,8 +18,9 @@ const BUFFER_BYTES: usize = 8 << 20;
 /// The timeout for a request without `--timeout`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A producer that runs on its own async runtime, so that [`Sender::abort`] can stop it at once. Each pending record's
-/// result then says whether the record was sent.
+/// A producer that runs on its own async runtime, so that [`Sender::abort`] can stop it at once.
+///
+/// After an abort, each unacknowledged record fails with an error that says whether the record may have been written.
 #[derive(Debug)]
 pub struct Sender {
     pub producer: Producer,

@@ -58,7 +58,8 @@ impl Nesting {
 #[derive(Debug)]
 pub(crate) struct Elements<R> {
     input: R,
-    /// Whether the input is a sequence of values rather than one array. Arrays in the sequence are also split.
+    /// Whether the input is a sequence of JSON values rather than a single array. If a value in the sequence is an
+    /// array, each of its elements is returned separately.
     is_many: bool,
     element_bytes_max: usize,
     expected: Expected,

@@ -176,7 +176,8 @@ impl DeliveryReport {
         text
     }
 
-    /// Describes which input lines were written, such as `all up to line 5, some of line 6, and 2 after it`.
+    /// Describes which records of the input were written, such as `all up to line 5, some of line 6, and 2 after it`.
+    /// The last number counts the records written after the first failed record.
     fn places(&self) -> String {
         let all = self.unbroken_to_line.map(|line| format!("all up to line {}", count(line)));
         let some = self.partial_line.map(|line| format!("some of line {}", count(line)));

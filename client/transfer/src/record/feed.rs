@@ -47,7 +47,7 @@ impl Source {
     /// Opens `path`.
     ///
     /// # Errors
-    /// The system's error with the path.
+    /// A message that names the path and the cause, if the file cannot be opened or is a directory.
     pub fn open(path: &Path) -> Result<Self, String> {
         let refuse = |error: std::io::Error| format!("cannot read '{}': {error}", path.display());
         let file = File::open(path).map_err(refuse)?;

@@ -77,8 +77,10 @@ impl RecordOverrides {
     }
 }
 
-/// The maximum input size of one record. JSON record objects have a higher limit, because their values are escaped or
-/// base64-encoded.
+/// The maximum number of input bytes for one record.
+///
+/// The limit is higher if each record is given as a JSON object, because escaping or base64 encoding makes a value
+/// longer in the input than in the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SizeLimit {
     plain: usize,

@@ -65,7 +65,7 @@ fn plain_value(bytes: &[u8]) -> Value {
 /// Parses a number of records.
 ///
 /// # Errors
-/// A message with an example.
+/// A message with an example of valid input, if `text` is not a non-negative integer.
 pub fn parse_records(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "expected a number of records, such as 100".to_owned())
 }
@@ -81,10 +81,10 @@ pub fn parse_some_records(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a number of records, at least 1".to_owned())
 }
 
-/// Parses a partition's index.
+/// Parses a partition number from the command line.
 ///
 /// # Errors
-/// A message with an example.
+/// A message with an example of valid input, if `text` is not a valid partition number.
 pub fn parse_partition(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| "expected a partition's number, such as 0".to_owned())
 }

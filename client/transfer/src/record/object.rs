@@ -25,7 +25,8 @@ pub(crate) fn headers_to_json(headers: &[Header]) -> Result<String, String> {
     serde_json::to_string(&Headers(headers)).map_err(|error| error.to_string())
 }
 
-/// Replaces line breaks in JSON with spaces. This is safe because they can occur only between tokens.
+/// Replaces line breaks in JSON with spaces. This does not change any value, because valid JSON has literal line breaks
+/// only between tokens, never inside a string.
 pub(crate) fn one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }

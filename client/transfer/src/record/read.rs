@@ -233,7 +233,8 @@ impl Matching {
     }
 }
 
-/// Returns the matching records of a batch, and whether `end_time` was reached.
+/// Returns the batch's records, or only those whose key equals `key` if it is set. Stops before the first record whose
+/// timestamp is at or after `end_time`; the returned flag is true if there was such a record.
 fn to_page(batch: &ConsumedBatch, encoding: Encoding, end_time: Option<i64>, key: Option<&[u8]>) -> (Page, bool) {
     let mut page = Page { partition: batch.partition, records: Vec::new(), scanned: 0 };
     for mut record in batch.iter() {

@@ -13,11 +13,13 @@ use crate::terminal::output::{Format, Output};
 /// The size of the output buffer.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Chooses the output format: a template, the value of `--output`, table rows on a terminal, or otherwise one value on
-/// each line.
+/// Chooses how to print records.
+///
+/// A `template` takes precedence over the format chosen with `--output`. With neither, records are printed as table
+/// rows if standard output is a terminal, and otherwise as one value per line.
 ///
 /// # Errors
-/// [`Failure::Usage`] for `--output name`, which records do not have.
+/// [`Failure::Usage`] for `--output name`, because records have no names to print.
 pub fn record_format(output: &Output, template: Option<&Template>) -> Result<RecordFormat, Failure> {
     if let Some(template) = template {
         return Ok(RecordFormat::Template(template.clone()));

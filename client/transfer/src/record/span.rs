@@ -84,8 +84,9 @@ impl Range {
         Ok(Span { partition, next, end, end_time })
     }
 
-    /// Whether the partitions' current end offsets are needed. They are if `--from` or `--until` is `end` or `-N`. They
-    /// are also needed without `--until` and `--follow`, because reading then stops at the current end.
+    /// Whether the partitions' current end offsets are needed. They are needed if `--from` or `--until` is relative to
+    /// the end (`end` or `-N`). They are also needed if neither `--until` nor `--follow` is given, because reading then
+    /// stops at the current end.
     pub(crate) fn needs_end(&self) -> bool {
         let is_from_end = |point| matches!(point, PositionArgument::End | PositionArgument::BeforeEnd(_));
         is_from_end(self.from) || self.until.map_or(!self.follow, is_from_end)

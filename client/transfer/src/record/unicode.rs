@@ -52,7 +52,7 @@ impl<R: BufRead> Utf16<R> {
         Self { input, is_big_endian, incomplete: Vec::new(), text: Vec::new(), taken: 0 }
     }
 
-    /// Converts the next bytes. Returns `false` at the end.
+    /// Reads more UTF-16 input and converts it to UTF-8 in `text`. Returns `false` at the end of the input.
     fn convert(&mut self) -> std::io::Result<bool> {
         let invalid = || Error::new(ErrorKind::InvalidData, "the text begins as UTF-16, but is not valid UTF-16");
         let buffer = self.input.fill_buf()?;

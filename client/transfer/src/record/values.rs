@@ -11,8 +11,8 @@ use super::array::Elements;
 use super::object::reason;
 use super::split::InputError;
 
-/// Calls `each` for each value that begins at `from_line` or later, with its line. The callee checks that the value is
-/// valid JSON.
+/// Calls `each` with the line number and the bytes of every JSON value that begins at `from_line` or later. This
+/// function only finds where the values begin and end, so `each` must check that they are valid JSON.
 pub(super) fn each_value(
     input: impl BufRead,
     value_bytes_max: usize,

@@ -32,7 +32,7 @@ pub fn file_name(millis: i64) -> String {
 /// Parses a time. Returns milliseconds since 1970.
 ///
 /// # Errors
-/// A message about the mistake, with examples.
+/// A message that explains why `text` is not a valid time.
 pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -96,7 +96,7 @@ fn parse_millis(text: &str) -> Result<i64, String> {
 /// Parses a duration that is longer than zero.
 ///
 /// # Errors
-/// A message with examples.
+/// A message with examples of valid input, if `text` is not a duration or is not longer than zero.
 pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
     let wrong = || "the value must be a duration such as 500ms, 30s or 2m".to_owned();
     let signed: SignedDuration = text.parse().map_err(|_| wrong())?;
@@ -106,7 +106,7 @@ pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
 /// Parses a duration, which can be in days, such as `30d`. Returns milliseconds.
 ///
 /// # Errors
-/// A message with examples.
+/// A message with examples of valid input, if `text` is not a valid duration.
 pub fn parse_long_duration(text: &str) -> Result<u64, String> {
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
     let millis = || u64::try_from(parse_duration(text).ok()?.as_millis()).ok();
@@ -116,7 +116,7 @@ pub fn parse_long_duration(text: &str) -> Result<u64, String> {
 /// Parses a duration, such as `5ms` or `1m30s`.
 ///
 /// # Errors
-/// A message with examples.
+/// A message with examples of valid input, if `text` is not a valid duration.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration: SignedDuration =
         text.parse().map_err(|_| format!("'{text}' is not a duration, such as 5ms, 2s or 1m30s"))?;

@@ -143,7 +143,8 @@ impl Output {
         }
     }
 
-    /// Reports a change, as `value` in machine-readable formats and as `message` otherwise.
+    /// Reports a change that a command has made. Prints `value` in machine-readable formats, and otherwise writes
+    /// `message` to standard error unless `--quiet` is set.
     pub fn change(&self, value: &impl Serialize, message: &str) -> Result<(), Failure> {
         if self.format.is_for_programs() {
             return self.value(value);

@@ -38,7 +38,8 @@ fn push_hex(out: &mut String, byte: u8) {
     let _ = write!(out, "\\x{byte:02x}");
 }
 
-/// Escapes control characters in a JSON text. They occur only within strings, so the text keeps its meaning.
+/// Replaces the control characters in a JSON text, other than tabs and line breaks, with `\u` escapes. In valid JSON
+/// such characters occur only within strings, so the text keeps its meaning.
 pub(crate) fn visible_json(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     for character in json.chars() {

@@ -206,8 +206,9 @@ impl Elections {
         timers.next_heartbeat
     }
 
-    /// Turns this node into a follower by granting `vote`, which must be later than the node's current Raft vote.
-    /// Returns the time of the next timer check, or `None` if Raft has stopped.
+    /// Turns this node into a follower by passing a vote request for `vote` (a term and a candidate's id) to its own
+    /// Raft instance. For Raft to grant the request, `vote` must be greater than the node's current vote. Returns the
+    /// time of the next timer check, or `None` if Raft has stopped.
     async fn step_down(&self, vote: Vote<u64>, metrics: &Metrics) -> Option<Instant> {
         self.publish(None, metrics);
         self.raft.vote(VoteRequest::new(vote, self.last_entry())).await.ok()?;

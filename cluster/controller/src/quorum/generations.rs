@@ -19,12 +19,13 @@ use uuid::Uuid;
 
 use super::log_store::{Failure, blocking};
 
-/// A counter that a voter keeps raising in its store, so that an older copy of the store can be recognised.
+/// A counter that a voter periodically increments in its metadata store and announces to the other voters. If the store
+/// is later restored from an older copy, its counter is lower than the announced value, which reveals the restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct StoreGeneration {
-    /// The broker epoch of the process that saved this counter. It is compared before `count`. A restart alone cannot
-    /// make an outdated store look current, because a node gets a new broker epoch only after its metadata has caught
-    /// up.
+    /// The broker epoch of the process that saved this counter. Store generations are ordered by this epoch first, and
+    /// then by `count`. Merely restarting a node does not raise the epoch and make an outdated store look current,
+    /// because a node gets a new broker epoch only after its metadata has caught up.
     pub(super) broker_epoch: u64,
     /// A counter that the process increments each time it saves the store generation. The counter orders the
     /// generations within one broker epoch.

@@ -30,7 +30,7 @@ pub(super) struct PreVoteReply {
     pub(super) granted: bool,
     #[serde(default)]
     pub(super) last: Option<LogIdRecord>,
-    /// Milliseconds since the voter started; `None` once it has known a leader.
+    /// Milliseconds since the voter's process started; `None` if the voter has learned of a leader since then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restarted_ms: Option<u64>,
     /// The generation counters that the voter has saved for its own and the other metadata stores. They reveal a store
@@ -64,7 +64,7 @@ pub(super) struct PreVote {
     /// registration. If the voter has been online, a missing registration therefore proves that its log has lost
     /// entries.
     pub(super) lacks_registration: bool,
-    /// Milliseconds since the voter started; `None` once it has known a leader.
+    /// Milliseconds since the voter's process started; `None` if the voter has learned of a leader since then.
     pub(super) restarted_ms: Option<u64>,
     pub(super) store_id: Uuid,
     pub(super) generations: StoreGenerations,
@@ -99,9 +99,10 @@ impl PreVotes {
 
     /// The voters that count in favour of an election, once every pre-vote request has returned or timed out.
     ///
-    /// A voter that has just restarted may have lost log entries. Its agreement therefore counts only if no voter's log
-    /// is ahead of the candidate's. If some voters did not reply, there are two more conditions: the restarted voter
-    /// has been running for `grace`, and its store is not suspected of being an older copy.
+    /// A voter that has just restarted may have lost log entries. Its pre-vote therefore counts only if none of the
+    /// voters that replied has a log that is ahead of the candidate's. If some voters did not reply, there are two more
+    /// conditions: the restarted voter has been running for `grace`, and its store is not suspected of being an older
+    /// copy.
     pub(super) fn after_all_replies(&self, grace: Duration) -> BTreeSet<u64> {
         let is_any_ahead = self.replies.values().flatten().any(|vote| vote.is_ahead);
         let is_any_missing = self.replies.values().any(Option::is_none);

@@ -50,8 +50,8 @@ impl RaftTimeouts {
         self.election - self.heartbeat / 2
     }
 
-    /// How long a restarted voter waits for unresponsive voters. After this time, it takes part in an election without
-    /// them.
+    /// How long a restarted voter must have been running before its pre-vote can count while other voters are not
+    /// responding. The delay gives those voters time to respond, because the restarted voter may have lost log entries.
     pub(super) fn start_grace(&self) -> Duration {
         self.election * 8
     }

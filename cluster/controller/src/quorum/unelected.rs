@@ -7,7 +7,8 @@ use openraft::{ServerState, Vote};
 const NOBODY: u64 = u64::MAX;
 
 /// Works around an openraft state in which this node is marked as leader without having won the election. Returns a
-/// synthetic later vote, which the node grants to become a follower; `None` if the node is not in that state.
+/// vote in the same term for a candidate that does not exist, or `None` if the node is not in that state. Granting that
+/// vote turns the node into a follower.
 pub(super) fn way_out(state: ServerState, own: Vote<u64>) -> Option<Vote<u64>> {
     (state == ServerState::Leader && !own.committed).then(|| Vote::new(own.leader_id.term, NOBODY))
 }

@@ -31,8 +31,9 @@ struct RejoinedNode {
     due_at: Option<Instant>,
 }
 
-/// One controller's schedule of preferred leader elections. A new schedule treats all nodes as having just come back
-/// online.
+/// One controller's schedule of preferred leader elections. An election is due at a fixed interval, and also when a
+/// node has been healthy for `SETTLE_TIME` after coming back online. A new schedule has no history, so it treats every
+/// healthy node as having just come back.
 #[derive(Debug)]
 pub(super) struct BalanceSchedule {
     balanced_at: Instant,

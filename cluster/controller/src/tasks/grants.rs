@@ -19,9 +19,9 @@ pub(super) struct LeaseGrants {
     /// When this process started. Lease renewals are not stored, so this node assumes that it renewed every other
     /// node's lease just before the restart.
     started_at: Instant,
-    /// Whether this node has registered with a controller since it started. Until then it renews no lease, because a
-    /// power failure or a restore may have set its metadata back. Compared with that old metadata, another outdated
-    /// node would appear to be current.
+    /// Whether this node has registered with a controller since it started. Until then, this node renews no other
+    /// node's lease (permission to serve clients). A renewal confirms that the other node's metadata is as recent as
+    /// this node's, and that proves nothing if a power failure or a restore has rolled this node's metadata back.
     pub(super) has_caught_up: bool,
     granted_at: BTreeMap<NodeId, Instant>,
     revoked: BTreeMap<NodeId, RevokedLease>,

@@ -84,8 +84,9 @@ pub(super) struct LeaseReply {
     /// The responder's metadata version. The requesting node may count this reply as a renewal of its lease only once
     /// its own metadata has reached this version. To refuse the renewal, the responder sends `u64::MAX`.
     pub(super) version: u64,
-    /// The time left on the responder's last renewal of a node's lease, if the request revoked that lease. The
-    /// controller waits for the lease to expire before it fences the node.
+    /// Set if the request revoked a node's lease (its permission to serve clients): the time until the last renewal
+    /// that the responder granted to that node expires. The controller waits for the lease to expire before it fences
+    /// the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lease_left: Option<std::time::Duration>,
     /// The hash of the metadata at `version`, if the node has computed it.

@@ -240,7 +240,8 @@ impl Controller {
         })
     }
 
-    /// Asks who is at an address. `node` is the node that is expected there.
+    /// Sends a `Hello` request to `address`, and returns the responding node's description of itself. `node` is the id
+    /// of the node that is expected at that address, if known.
     async fn hello(&self, node: Option<NodeId>, address: &str) -> Result<NodeInfo, CallError> {
         Ok(self.client_at(node, address).call_any(Kind::Hello, &(), HELLO_TIMEOUT).await?.1)
     }

@@ -34,8 +34,8 @@ struct MetadataLag {
 pub(super) struct NodeSessions {
     sessions: BTreeMap<NodeId, NodeSession>,
     checked_at: Instant,
-    /// The node that was the controller before this one. Its first heartbeat timeout is shorter, because it was already
-    /// unresponsive during the election.
+    /// The node that was the previous controller. That node gets only three quarters of the session timeout to send its
+    /// first heartbeat, because it was already unresponsive during the election.
     previous: Option<NodeId>,
 }
 

@@ -48,8 +48,9 @@ pub fn encode<M: StateMachine>(batch: &CallBatch<M::Record>, limits: &Limits) ->
 
 /// Applies one record batch from the coordinator's log to `machine`.
 ///
-/// `is_stable` means that the batch is below the last stable offset and was not aborted. Such a batch is treated as
-/// committed immediately, because compaction may remove its commit marker during the replay.
+/// `is_stable` means that the batch is below the last stable offset and was not aborted. Such a batch is applied as
+/// committed without waiting for its transaction's commit marker, because compaction may remove the marker before the
+/// replay reaches it.
 pub fn replay<M: StateMachine>(machine: &mut M, batch: &StoredBatch, is_stable: bool) -> Result<(), Error> {
     let is_committed = is_stable && batch.header.is_transactional() && !batch.header.is_control();
     let header = if is_committed { batch.without_transaction().header } else { batch.header };

@@ -35,14 +35,15 @@ pub struct Producers {
     /// `older_epochs` when it reaches `EPOCHS_MAX` entries, and the previous `older_epochs` is dropped.
     epochs: HashMap<i64, i16>,
     older_epochs: HashMap<i64, i16>,
-    /// The Kafka producers' permissions to write in their open transactions (KIP-890). `epochs` cannot fence their late
-    /// writes, because a Kafka client may use one epoch for several transactions.
+    /// The verification guards (KIP-890) that allow Kafka producers to write in their open transactions. Producer
+    /// epochs alone cannot reject a write that arrives after its transaction has ended, because a Kafka client may use
+    /// one epoch for several transactions.
     guards: VerificationGuards,
 }
 
 impl Producers {
-    /// Starts with the producer epochs that the partition knows. A replay alone would miss an epoch if compaction has
-    /// removed its transaction marker.
+    /// Creates the state from `known`, the producer epochs in the partition's producer state. Replaying the log alone
+    /// would miss an epoch if compaction has removed the transaction marker that recorded the epoch.
     pub(crate) fn with_epochs(known: Vec<ProducerEpoch>) -> Self {
         Self { older_epochs: known.into_iter().map(|it| (it.id, it.epoch)).collect(), ..Self::default() }
     }

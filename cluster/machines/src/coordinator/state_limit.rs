@@ -13,8 +13,9 @@ use tidegate_model::user_limit::user_limit;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateLimit<const SIZE: usize, const OWNER_MAX: usize = SIZE> {
     by_owner: BTreeMap<Option<Principal>, usize>,
-    /// The usage of all users, counting at most `OWNER_MAX` for each. A user can exceed that, for example when the
-    /// topics of its groups get more partitions, and the excess must not block other users.
+    /// The usage of all users, counting at most `OWNER_MAX` for each. A user's real usage can exceed `OWNER_MAX`, for
+    /// example when partitions are added to the topics that its groups read. The excess is left out so that it does not
+    /// use up the capacity of other users.
     total: usize,
 }
 
@@ -33,8 +34,10 @@ impl<const SIZE: usize, const OWNER_MAX: usize> StateLimit<SIZE, OWNER_MAX> {
         self.by_owner.iter().map(|(owner, used)| (owner.as_ref(), *used))
     }
 
-    /// The most that a user may hold, given that it holds `used` now. If `is_shared` is true, part of the free capacity
-    /// is kept for other users. Otherwise this user may take all the free capacity.
+    /// Returns the limit on the bytes or items of coordinator state for a user whose current usage is `used`.
+    ///
+    /// If `is_shared` is true, part of the free capacity is kept for other users. Otherwise this user may take all the
+    /// free capacity.
     pub fn limit(&self, used: usize, is_shared: bool) -> usize {
         let free = SIZE.saturating_sub(self.total);
         if is_shared { user_limit(used, free).min(OWNER_MAX) } else { used.saturating_add(free) }

@@ -22,7 +22,8 @@ pub enum WireError {
 pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Begins a key with its record type, or a value with its version.
+    /// Starts encoding a record's key or value by writing the two-byte number `first`. For a key, `first` is the record
+    /// type; for a value, it is the format version.
     pub(crate) fn new(first: i16) -> Self {
         Self(first.to_be_bytes().to_vec())
     }

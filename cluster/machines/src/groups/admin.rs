@@ -99,8 +99,8 @@ impl Group {
         }
     }
 
-    /// Checks that `member` has a valid member epoch and owns the partitions in `commits`, including any that are being
-    /// revoked. A commit without a member is allowed only if the group is empty.
+    /// Checks that `member` has a valid member epoch and owns every partition in `commits`. A partition that is being
+    /// revoked from the member still counts as owned. A commit without a member is allowed only if the group is empty.
     pub(super) fn check_committer(
         &self,
         member: Option<&(MemberId, MemberEpoch)>,

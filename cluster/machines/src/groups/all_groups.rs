@@ -23,8 +23,10 @@ use crate::coordinator::{Producers, StateLimit};
 
 pub(super) type CallBatch = crate::coordinator::CallBatch<LogEntry>;
 
-/// The limit on the estimated memory of one coordinator's groups. A user may use only an eighth of it, because a single
-/// node can run all 50 coordinators.
+/// The limit on the estimated memory of one coordinator's groups: 256 MiB in total, and 32 MiB for one user.
+///
+/// The per-user limit is low because it applies to each coordinator separately, and a single node can run all 50
+/// coordinators.
 pub type GroupMemory = StateLimit<{ 256 << 20 }, { 32 << 20 }>;
 
 /// The state of all groups in one partition. The state already reflects the records of the current [`CallBatch`],
@@ -238,10 +240,11 @@ impl GroupCoordinator {
         self.member_state(batch.now, group, member, Vec::new())
     }
 
-    /// Handles an HTTP member's heartbeat or poll. Positions that the member acknowledges are committed first.
+    /// Handles an HTTP member's heartbeat or poll. First commits the offsets in `acknowledged`, skipping those for
+    /// partitions that the member does not own.
     ///
     /// # Errors
-    /// [`MemberError::Unknown`], [`MemberError::Fenced`]. Nothing was committed.
+    /// [`MemberError::Unknown`] or [`MemberError::Fenced`]. In either case, no offsets are committed.
     pub fn call(
         &mut self,
         batch: &mut CallBatch,
@@ -280,8 +283,8 @@ impl GroupCoordinator {
     }
 
     /// Starts the timeout for a member's next request, once the response to its poll or heartbeat has been sent. Has no
-    /// effect if the member has made another request since, because the node may notice late that an old connection has
-    /// closed.
+    /// effect if the member has already made a newer request. That can happen when the node is late to notice that the
+    /// old request's connection has closed.
     ///
     /// # Errors
     /// [`MemberError::Unknown`] if the member has left since the call, or another client has taken over its member id.

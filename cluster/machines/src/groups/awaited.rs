@@ -27,8 +27,9 @@ impl AwaitedTopic {
 }
 
 impl GroupChange<'_> {
-    /// When an HTTP member leaves, remembers its topic pattern and those of its topics that do not exist yet. The group
-    /// then reads such topics from the start once they are created.
+    /// Called when a member leaves. For an HTTP member, the group remembers the member's topic pattern and the names of
+    /// its subscribed topics that do not exist yet. If a matching topic is created later, the group reads it from
+    /// offset 0.
     pub(super) fn await_topics_of(&mut self, member: &MemberId, image: &MetadataImage, wall: Timestamp) {
         let Some(subscription) = self.group.subscriptions.get(member).filter(|it| it.protocol.is_http()) else {
             return;
@@ -50,8 +51,9 @@ impl GroupChange<'_> {
         self.set_awaited(by_value.into_iter().rev().take(AWAITED_MAX).collect());
     }
 
-    /// Makes the group read new topics from the start, if it had subscribed to them before they were created. Commits
-    /// offset 0 in partition 0 of each; [`GroupChange::complete_topics`] then covers the other partitions.
+    /// Makes the group read a new topic from offset 0, if the group was waiting for the topic's creation and has no
+    /// offsets in it. Commits offset 0 in the topic's partition 0; [`GroupChange::complete_topics`] then does the same
+    /// for the other partitions.
     pub(super) fn begin_awaited(&mut self, new: &[&Topic], wall: Timestamp) {
         if new.is_empty() {
             return;

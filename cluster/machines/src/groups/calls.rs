@@ -28,7 +28,8 @@ use super::transactions::TransactionalOffsets;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupCall {
-    /// Sent before a join, to learn in which topics the group already has a position.
+    /// Asks for the topics in which the group already has a position: those in which it has offsets and, if the group
+    /// is empty, those created since its last member left. Sent before a member joins.
     Prepare {
         group: GroupId,
         member: MemberId,
@@ -145,8 +146,9 @@ pub enum GroupReply {
     Member(Box<MemberState>),
     /// Whether the member existed.
     Left(bool),
-    /// Whether the commit or abort marker ended an open transaction. If false, nothing was written to the log, so this
-    /// reply does not prove that the node is still the coordinator.
+    /// Whether the commit or abort marker ended an open transaction. If false, nothing was written to the log. The
+    /// reply may then come from a coordinator that has been replaced, because only an acknowledged write would rule
+    /// that out.
     TransactionEnded(bool),
     /// The producer's verification guards were revoked. Contains the first offset of its open transaction, if any.
     GuardsRevoked(Option<Offset>),

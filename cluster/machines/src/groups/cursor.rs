@@ -57,7 +57,8 @@ pub struct GroupCursor {
 }
 
 impl GroupCursor {
-    /// Returns a cursor for the same version of the member's assignment that contains only `positions`.
+    /// Returns a cursor that contains only `positions`. It refers to the same version of the member's assignment as
+    /// this cursor.
     #[must_use]
     pub fn at(&self, positions: impl Iterator<Item = LogPosition>) -> Self {
         let entry = |at: LogPosition| {

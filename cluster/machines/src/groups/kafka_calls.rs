@@ -67,7 +67,8 @@ impl KafkaMember {
         MemberId::new(&self.member_id).map_or(MemberError::Unnamed, MemberError::Unknown)
     }
 
-    /// Returns the member id after checking that it matches the instance id. `holder` looks up a member by instance id.
+    /// Returns the request's member id. If the request also has an instance id, checks that the instance id belongs to
+    /// that member. `holder` looks up a member by instance id.
     pub(super) fn id<'g>(&self, holder: impl FnOnce(&str) -> Option<&'g MemberId>) -> Result<MemberId, MemberError> {
         match self.instance_id.as_deref().map(holder) {
             Some(None) => Err(self.unknown()),
@@ -285,7 +286,7 @@ pub struct KafkaGroupDescription {
     pub epoch: i32,
     /// Kafka's name of the assignor; empty if a classic group is not stable.
     pub assignor: String,
-    /// The members of a classic group. They have metadata and assignments only while it is stable.
+    /// The members of a classic group. Their metadata and assignments are included only while the group is stable.
     pub classic_members: Vec<GenerationMember>,
     /// The members of a group that is not classic.
     pub consumers: Vec<ConsumerDescription>,
@@ -322,8 +323,8 @@ pub(super) type KafkaResult = Result<KafkaReply, MemberError>;
 /// The reply to a [`KafkaCall`].
 #[derive(Debug)]
 pub enum KafkaReply {
-    /// The reply is sent when the other members have caught up with the rebalance. It is never sent if the coordinator
-    /// stops first.
+    /// The request must wait until the other members have reached the same phase of the rebalance. The reply then
+    /// arrives on this channel, unless the coordinator stops first.
     Later(oneshot::Receiver<KafkaResult>),
     Joined(ClassicJoined),
     /// The client must send `JoinGroup` again with this member id (`MEMBER_ID_REQUIRED`).

@@ -31,7 +31,8 @@ pub struct FetchedOffset {
     pub is_pending: bool,
 }
 
-/// An offset request from a Kafka client. It always comes from the coordinator's own node.
+/// A Kafka client's request about a group's committed offsets. The request is always received by the node that runs the
+/// group's coordinator.
 #[derive(Debug, Clone)]
 pub enum OffsetsCall {
     /// Requests the verification guard (KIP-890) that a producer needs to commit offsets in a transaction. Returns

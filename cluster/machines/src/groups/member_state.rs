@@ -38,7 +38,8 @@ pub struct OwnedPartition {
 pub struct MemberState {
     pub presented: MemberEpoch,
     pub owned: Vec<OwnedPartition>,
-    /// The acknowledged positions that were refused, because the member no longer has their partitions.
+    /// The positions that the member asked to commit, but that were rejected because the member no longer owns their
+    /// partitions.
     pub rejected: Vec<Position>,
     /// Notified when the member must give up a partition or can receive one, so that its long poll can end early.
     /// `None` if the reply was sent to another node.

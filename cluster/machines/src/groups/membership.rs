@@ -31,8 +31,9 @@ pub struct MemberEpoch {
 }
 
 impl Group {
-    /// The assignor that the group uses. The HTTP members choose it. In a group without HTTP members, it is the one
-    /// that most KIP-848 members prefer.
+    /// The assignor that the group uses. If the group has HTTP members, this is the assignor of the first one; the
+    /// others use the same or an equivalent assignor. Otherwise it is the assignor that the most KIP-848 members
+    /// prefer.
     pub(super) fn assignor(&self) -> Assignor {
         let of = |protocol| self.subscriptions.values().filter(move |it| it.protocol == protocol).map(|it| it.assignor);
         let votes = |assignor: &Assignor| of(MemberProtocol::Consumer).filter(|named| named == assignor).count();
@@ -49,7 +50,7 @@ impl Group {
     }
 }
 
-/// Changes a group, and collects the records of the changes.
+/// Applies changes to a group, and collects the log records that describe those changes.
 #[derive(Debug)]
 pub(crate) struct GroupChange<'g> {
     pub(super) group: &'g mut Group,

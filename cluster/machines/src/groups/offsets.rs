@@ -31,8 +31,9 @@ impl GroupCoordinator {
         group.offsets.values().chain(pending).map(|offset| offset.topic_id).chain(missed).collect()
     }
 
-    /// Stores offset 0 for the partitions of the group's topics that have no offset, unless the user that owns the
-    /// group has reached its memory limit. Storing nothing is harmless, because a missing offset is treated as 0.
+    /// In the topics in which the group has offsets, commits offset 0 for each partition that has no offset yet. Skips
+    /// topics in which a Kafka client has committed. Does nothing if the user that owns the group has reached the
+    /// memory limit. That is harmless, because a missing offset is treated as 0.
     pub(super) fn complete_offsets(&mut self, batch: &mut CallBatch, id: &GroupId) {
         let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
         if self.memory.has_room(owner, 1, owner.is_some()) {
@@ -44,9 +45,9 @@ impl GroupCoordinator {
 }
 
 impl GroupChange<'_> {
-    /// Updates a group's offsets after the topics that its members read have changed. New topics of HTTP members get
-    /// start offsets. In topics that nobody reads any more, the offsets' retention time starts. Does nothing in an
-    /// empty group.
+    /// Updates a group's offsets after a change in the set of topics that its members read. Stores start offsets for
+    /// topics that are newly assigned to HTTP members, and starts the retention period of the offsets in topics that no
+    /// member reads any more. Does nothing if the group has no members.
     pub(super) fn follow_members(&mut self, image: &MetadataImage, wall: Timestamp) {
         // Without members, it is unknown which topics the group will read.
         if self.group.member_count() == 0 {
@@ -156,8 +157,8 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Commits a position if it is ahead of the committed one. A request can arrive late, and must not undo later
-    /// acknowledgements.
+    /// Commits a position only if it is ahead of the committed offset, so that a delayed request cannot undo a later
+    /// commit. Does nothing while an open transaction has a pending offset for the partition.
     pub(super) fn acknowledge(
         &mut self,
         topic: &TopicName,

@@ -8,7 +8,7 @@ use tidegate_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use super::cursor::CursorPosition;
 
-/// A group's position in a partition. Its JSON is an array.
+/// A group's position in a partition, serialized as the JSON array `[partition, offset, leader epoch]`.
 type WirePosition = (PartitionIndex, Offset, Option<LeaderEpoch>);
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,7 +45,8 @@ pub struct GroupSubscription {
     /// How the member talks to the coordinator.
     #[serde(default, skip_serializing_if = "MemberProtocol::is_http")]
     pub protocol: MemberProtocol,
-    /// The assignors that a classic member supports. They are available only on the coordinator.
+    /// The assignors that a classic member supports. This field is omitted when the subscription is sent to another
+    /// node.
     #[serde(skip)]
     pub classic_protocols: Vec<ClassicProtocol>,
 }
@@ -161,7 +162,7 @@ pub(super) struct PendingOffset {
     pub(super) offset: CommittedOffset,
 }
 
-/// Topics that a group will read from their start when they are created.
+/// The name or pattern of topics that do not exist yet, and that a group will read from offset 0 once they are created.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AwaitedTopic {
     /// The name of a topic that does not exist now. Either the topic was deleted while the group had offsets in it, or
@@ -319,7 +320,8 @@ impl Group {
         }
     }
 
-    /// Applies a record of a transactional batch. Only offsets can be pending.
+    /// Stores an offset commit record from a transactional batch as pending until the transaction ends. Other kinds of
+    /// record are ignored.
     pub(super) fn apply_pending(&mut self, producer_id: i64, record: &GroupRecord) {
         let GroupRecord::Offset { topic, partition, value: Some(offset) } = record else { return };
         let key = (topic.clone(), *partition);
@@ -436,7 +438,8 @@ impl Group {
         self.epoch.is_none() && self.subscriptions.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
 
-    /// The member that has a partition, or has not yet confirmed that it gives the partition up.
+    /// The member that owns a partition. A member remains the owner of a revoked partition until it confirms that it
+    /// has given up the partition.
     pub(super) fn owner(&self, topic: TopicId, partition: PartitionIndex) -> Option<&MemberId> {
         self.owners.get(&(topic, partition))
     }
@@ -447,7 +450,8 @@ impl Group {
         is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)
     }
 
-    /// Whether a member has to learn of a change: it has a partition to give up, or can get one.
+    /// Whether a member must be told about a change of its assignment: the member must give up a partition, or a
+    /// partition of its target assignment has become available.
     pub(super) fn has_news(&self, member: &MemberId) -> bool {
         let (Some(ownership), Some(target)) = (self.ownerships.get(member), self.targets.get(member)) else {
             return true;

@@ -5,9 +5,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tidegate_model::metadata::version::Versions;
 
-/// The version byte that precedes a stored metadata value. The record that describes the cluster itself starts with the
-/// cluster version instead. An older release rejects a version that it does not know, so it cannot load the metadata
-/// after an upgrade has been finalized.
+/// The version byte at the start of a stored metadata value. The record that describes the cluster itself is the
+/// exception: its first byte is the cluster version. A release rejects any version byte that it does not know, so an
+/// older release cannot load the metadata once an upgrade has been finalized.
 const FIRST_VERSION: u8 = 1;
 /// The highest version that this program reads.
 const VERSION: u8 = Versions::SUPPORTED.max;
@@ -18,7 +18,10 @@ pub enum CodecError {
     #[error("{0} is empty")]
     Empty(&'static str),
     /// A newer release wrote the value.
-    #[error("{what} is of version {version}; this program reads versions up to {VERSION}")]
+    #[error(
+        "{what} is of version {version}, but this program reads versions up to {VERSION}; use a newer release of \
+         Tidegate"
+    )]
     Version {
         /// The kind of value that was being read, such as "a metadata snapshot".
         what: &'static str,

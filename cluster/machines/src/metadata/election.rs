@@ -129,9 +129,9 @@ impl Rules<'_> {
         assert!(in_sync.iter().all(|node| self.state(*node) != NodeState::Fenced), "a fenced node is not in sync");
     }
 
-    /// Records the leader's confirmation that all in-sync replicas have reached `log_end`. If the ISR has the minimum
-    /// size, the high watermark may now advance without the other replicas, so the replicas outside the ISR are no
-    /// longer eligible to become leader.
+    /// Records the leader's confirmation that all in-sync replicas have reached `log_end`. Does nothing if the ISR is
+    /// below its minimum size. Otherwise the high watermark may now advance without the replicas outside the ISR, so
+    /// those replicas are no longer eligible to become leader.
     pub(super) fn confirm(&self, partition: &mut PartitionState, log_end: LogEnd) {
         if partition.in_sync.len() >= partition.in_sync_min(self.config) {
             partition.eligible.clear();
@@ -178,8 +178,8 @@ impl Rules<'_> {
             .then_some((best, ElectionKind::Preferred))
     }
 
-    /// Chooses the leader of a partition whose ISR is empty. The election has the given `kind` if the chosen replica
-    /// has all acknowledged records, and is unclean otherwise.
+    /// Chooses the leader of a partition whose ISR is empty, and returns it with the kind of election. That kind is
+    /// `kind` if the chosen replica is known to have all acknowledged records, and `Unclean` otherwise.
     fn choose_eligible(&self, partition: &PartitionState, kind: ElectionKind) -> Option<(NodeId, ElectionKind)> {
         let loss_risks = &partition.election.loss_risks;
         let trusted: Vec<_> =

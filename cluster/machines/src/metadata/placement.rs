@@ -36,7 +36,8 @@ pub struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
-    /// Starts from the cluster's existing replicas. `topic` is `None` for a new topic.
+    /// Prepares to place replicas for `topic`, by counting the replicas that each broker already has. `topic` is `None`
+    /// for a new topic.
     pub fn new(image: &'a MetadataImage, topic: Option<TopicId>) -> Self {
         let broker =
             |node| Broker { node, of_topic: Load::default(), of_cluster: Load::default(), seconds: BTreeMap::new() };

@@ -163,7 +163,7 @@ fn outcomes_keep_their_bytes() {
     }
 }
 
-/// The stored form of the commands for restores and gaps does not change.
+/// The serialized form of the commands that restore backups or change a topic's history does not change.
 #[test]
 fn commands_of_histories_keep_their_bytes() {
     for json in [

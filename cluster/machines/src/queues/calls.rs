@@ -94,8 +94,9 @@ pub enum QueueCall {
         paused: Vec<SourceIndex>,
         wait: Duration,
     },
-    /// Reports which records have been copied to the dead-letter topic, and fetches the next ones to copy. The queue
-    /// numbers these records, and `from` is the lowest number to return. The reply waits if there are none.
+    /// Reports which records have been copied to the dead-letter topic, and fetches the next records to copy. The queue
+    /// gives each record that it wants copied a sequence number, and `from` is the lowest sequence number to return. If
+    /// there is nothing to copy, the request waits for up to `wait`.
     DeadLetter {
         ends: Vec<(u64, End)>,
         reported: Vec<(SourceIndex, Loss)>,
@@ -302,8 +303,8 @@ pub struct DeadLetterBatch {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct LossReport {
     pub source: SourceIndex,
-    /// The topic whose records were deleted before the queue finished them; `None` if the topic itself was deleted
-    /// before this coordinator started.
+    /// The topic from which records were deleted before the queue had finished processing them. `None` if the name is
+    /// unknown, because the whole topic was deleted before this coordinator started.
     pub topic: Option<TopicName>,
     pub partition: PartitionIndex,
     pub loss: Loss,
@@ -411,8 +412,8 @@ pub struct Heartbeat {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Membership {
     pub member: ShareMember,
-    /// Whether the client must be sent its assignment, because its heartbeat listed topics or did not have the current
-    /// member epoch.
+    /// Whether the response must include the member's assignment. This is the case if the heartbeat contained a list of
+    /// subscribed topics, or an epoch other than the current member epoch.
     pub has_news: bool,
 }
 
@@ -431,7 +432,7 @@ pub struct ShareMember {
     pub assignment: Vec<SharedTopic>,
 }
 
-/// A topic assigned to a share consumer, which always gets all of its partitions.
+/// A topic assigned to a share consumer. A share consumer is always assigned all partitions of the topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedTopic {
     pub name: TopicName,

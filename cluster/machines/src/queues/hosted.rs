@@ -40,8 +40,8 @@ const DEAD_LETTERS_MAX: usize = 256;
 const KEYS_SHOWN: usize = 10;
 /// The interval between checks for expired records and timed-out members.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
-/// A fallback timeout for a reply that is ready, and waits only for the coordinator to write to its log. The timeout
-/// expires only if the coordinator task has stopped.
+/// How long a request waits for its reply if the reply is already computed and is held back only until the coordinator
+/// has written to its log. This timeout is a fallback, and expires only if the coordinator task has stopped.
 const READY_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -264,7 +264,8 @@ impl HostedQueue {
         }
     }
 
-    /// Leases records to a worker whose receive request is waiting. Returns `worker` if no records are available.
+    /// Leases records to a worker whose receive request is waiting. Returns `None` if the worker was served, and gives
+    /// `worker` back if no records are available.
     ///
     /// If retries of that request are waiting too, they all get the same records, because the client may be listening
     /// on any of them.

@@ -102,7 +102,8 @@ struct Unfinished {
 }
 
 impl Replay {
-    /// Applies a record. Inconsistent events stop only the queue that they belong to.
+    /// Replays one record of the coordinator's log. If the record's events do not fit the state of their queue, only
+    /// that queue is stopped, and no error is returned.
     ///
     /// # Errors
     /// The key is invalid.
@@ -155,7 +156,8 @@ fn apply(state: &mut Result<State, InvalidEvent>, events: &[u8]) {
     }
 }
 
-/// Decides when all queues of the partition get a checkpoint, so that the log before them can be deleted.
+/// Decides when the coordinator writes a checkpoint (a full copy of the state) of each of its queues, so that the part
+/// of its log before those checkpoints can be deleted.
 #[derive(Debug, Default)]
 pub(super) struct Checkpoints {
     /// The offset after the last record.

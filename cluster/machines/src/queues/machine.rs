@@ -39,7 +39,8 @@ pub struct QueueCoordinator {
     image: Arc<MetadataImage>,
     replay: Replay,
     queues: BTreeMap<QueueId, HostedQueue>,
-    /// The queues whose state cannot be read. Their log is kept until they are deleted.
+    /// The queues whose state cannot be restored from the coordinator's log. Until these queues are deleted, the
+    /// coordinator writes no checkpoints, so that the log is kept.
     broken: BTreeMap<QueueId, InvalidEvent>,
     /// The queues that the current batch of requests has used, and that may therefore have changes to write.
     touched: BTreeSet<QueueId>,
@@ -61,8 +62,9 @@ pub struct Trim {
 json_messages!(Call, Reply);
 
 impl StateMachine for QueueCoordinator {
-    /// `__queue_state`. Its records may be deleted only after a checkpoint has replaced them, so cluster-wide topic
-    /// defaults must not weaken its configs.
+    /// The internal topic `__queue_state`. Its records may be deleted only after a checkpoint has replaced them. The
+    /// configs are therefore set explicitly, so that cluster-wide topic defaults, such as a retention limit, do not
+    /// apply.
     const TOPIC: InternalTopic = InternalTopic {
         name: QUEUES_TOPIC,
         partitions: 16,

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub enum Call {
     /// Starts a transaction. Returns `Begun`, or `Ended` if a request with the same idempotency key has been committed.
     Begin(Begin),
-    /// Returns `Ended` if a request with this idempotency key has been committed, otherwise `Done`.
+    /// Looks up an idempotency key. Returns `Ended` if a request with this key has been committed, otherwise `Done`.
     FindKey { key: RequestKey },
     /// Asks for permission to append one client request's records to a transaction. Returns `Granted`. If the request
     /// is a retry of the last completed one, returns `Stepped` with its earlier results.
@@ -51,8 +51,8 @@ pub enum Call {
     },
     /// Describes the transactional id `only`, or all transactional ids. Returns `Names`.
     Names { only: Option<TransactionalId> },
-    /// Checks the transactions that a partition still has open. Returns those that will never commit, so that the
-    /// partition can abort them.
+    /// Asks about the transactions that are still open in a partition. Returns those that will never commit, so that
+    /// the partition can abort them.
     FindOrphans { open: Vec<OpenInPartition> },
     /// Describes one transaction. Returns `Described`.
     Describe { id: TransactionId, access: Access },
@@ -155,8 +155,7 @@ pub enum Reply {
     },
     Described(Vec<TransactionDescription>),
     Usage(Vec<OwnerUsage>),
-    /// This request was not carried out, because it had to wait for an earlier one that was still in progress. The
-    /// caller must send this request again.
+    /// The request was not carried out, because an earlier request was still in progress. The caller must retry.
     Busy,
     /// The epoch of the client that currently holds the transactional id. To take over the id, the caller must retry
     /// with this value in `follows`.
@@ -309,7 +308,7 @@ pub struct Ended {
     pub results: Option<String>,
 }
 
-/// A transaction that has batches and no marker in a partition.
+/// A transaction that is still open in a partition: the partition has its batches, but no commit or abort marker.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct OpenInPartition {
     pub of: PartitionRef,
@@ -344,7 +343,7 @@ pub enum TransactionState {
 /// A transaction as it is shown to its caller and to administrators.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionDescription {
-    /// The credential of an open transaction. Revoking it aborts the transaction.
+    /// The client credential under which an open transaction runs. Revoking the credential aborts the transaction.
     pub credential: Option<Credential>,
     /// The id, which includes the start time.
     pub id: TransactionId,

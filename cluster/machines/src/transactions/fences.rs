@@ -21,8 +21,10 @@ struct Fence {
 pub struct Fences(BTreeMap<NodeId, Fence>);
 
 impl Fences {
-    /// Updates the fenced nodes from the metadata. A fenced node may still serve clients for a while. That period is
-    /// counted from when the local node first learns of the fencing.
+    /// Updates the list of fenced nodes from the metadata.
+    ///
+    /// A fenced node may keep serving clients until its node lease expires. The lease is assumed to end one session
+    /// timeout after the local node first learns of the fencing.
     pub fn note(&mut self, image: &MetadataImage, now: Instant) {
         let lease_end = now + image.controller_config.session_timeout;
         let known = std::mem::take(&mut self.0);

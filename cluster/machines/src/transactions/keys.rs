@@ -14,7 +14,10 @@ use super::calls::{Ended, RequestKey};
 use super::state::age;
 use crate::coordinator::StateLimit;
 
-/// How long a request can be retried without creating a duplicate. The log keeps the commit decision for longer.
+/// How long a request with an idempotency key can be retried without creating a duplicate.
+///
+/// The coordinator's log keeps the request's commit decision for longer than this time, so that a new coordinator also
+/// recognizes the retry.
 pub const WINDOW: Duration = Duration::from_secs(600);
 /// How long an idempotency key is kept: the retry window, plus a margin for clock jumps in the replayed log.
 pub(super) const KEY_LIFETIME: Duration = WINDOW.saturating_add(Duration::from_secs(10));
@@ -98,8 +101,9 @@ impl Keys {
         self.owners.entry(ended.owner.clone()).or_default().push_back(Expiry { key: key.id, until });
     }
 
-    /// Ages the idempotency keys by the time between two replayed records. Without this, expired keys in the log would
-    /// use up the limit.
+    /// During the log replay, advances the expiry clock of the idempotency keys by the time since the previous record,
+    /// but by at most `GAP_MAX`. Otherwise no key would expire during the replay, and old keys from the log would count
+    /// against the limit on remembered keys.
     pub(super) fn note_record(&mut self, written_at: Timestamp) {
         let before = self.last_record_at.replace(written_at).unwrap_or(written_at);
         self.advance(age(before, written_at).min(GAP_MAX));

@@ -24,7 +24,8 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// earlier request to finish. After this time it replies anyway.
 const REPLY_WAIT: Duration = Duration::from_secs(1);
 
-/// The transactions of one partition, and the callers that wait for them.
+/// The coordinator of one partition of `__transaction_state`. It holds that partition's transactions, and the requests
+/// that are waiting for them.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
     transactions: Transactions,
@@ -46,8 +47,8 @@ impl Default for TransactionCoordinator {
 json_messages!(Call, Reply);
 
 impl StateMachine for TransactionCoordinator {
-    /// `__transaction_state`. A lost commit decision could leave a transaction partly committed, so cluster-wide topic
-    /// defaults must not weaken this topic's configs.
+    /// The internal topic `__transaction_state`. Losing a commit decision could leave a transaction partly committed.
+    /// The configs are therefore set explicitly, so that less safe cluster-wide topic defaults do not apply.
     const TOPIC: InternalTopic = InternalTopic {
         name: TRANSACTIONS_TOPIC,
         partitions: 50,

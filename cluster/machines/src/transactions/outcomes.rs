@@ -117,7 +117,8 @@ impl Outcomes {
         self.owners.retain(|_, queue| !queue.oldest_first.is_empty());
     }
 
-    /// Forgets an outcome that has been taken off its expiry queue.
+    /// Removes a transaction's remembered outcome. The caller must already have removed its entry from the expiry
+    /// queue.
     fn forget(&mut self, id: TransactionId) {
         let Some(ended) = self.by_id.remove(&id) else { return };
         self.bytes -= bytes_of(&ended);

@@ -76,8 +76,8 @@ impl Producers {
         self.deadlines.first()
     }
 
-    /// Finds an unused internal transactional id, for a transaction whose client gave none. Reusing these ids keeps
-    /// down the number of producers that partitions must remember.
+    /// Finds an unused internal transactional id, for a transaction whose client did not specify a transactional id.
+    /// Internal ids are reused, so that partitions have fewer producers to remember.
     pub(super) fn free_slot(&self, coordinator: PartitionIndex) -> Option<TransactionalId> {
         let names = (self.by_name.len()..).map(|number| TransactionalId::new(&format!("__{coordinator}-{number}")));
         self.free_slots.first().cloned().or_else(|| names.flatten().find(|name| !self.by_name.contains_key(name)))

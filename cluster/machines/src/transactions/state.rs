@@ -52,14 +52,14 @@ pub(super) struct Producer {
     pub(super) timeout: Duration,
     pub(super) updated_at: Timestamp,
     pub(super) transaction: Option<Transaction>,
-    /// The producer id and epoch that a Kafka client presented to obtain `current`. Kept until its next transaction, so
-    /// that the request can be retried.
+    /// The previous producer id and epoch, which a Kafka client sent in the request that gave it the `current` ones.
+    /// They are kept until the client's next transaction starts, so that a retry of that request is recognized.
     pub(super) replaced: Option<ProducerEpoch>,
     /// The Kafka client's last request in its transaction, used to detect a stale `EndTxn`. Not written to the log.
     pub(super) last_request: Option<LastRequest>,
 }
 
-/// The last request with which one of Kafka's clients has begun or extended a transaction.
+/// The most recent request with which a Kafka client started a transaction or added to it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LastRequest {
     /// The number of the request's connection; `None` if an earlier coordinator received the request.
@@ -105,7 +105,8 @@ pub(super) struct Transaction {
     pub(super) steps: u32,
     /// The write request in progress.
     pub(super) writing: Option<Write>,
-    /// The hash of the last write request. A retry with the same hash gets `results`.
+    /// The hash of the content of the transaction's last write request. A retry with the same hash is not written
+    /// again, and receives the stored `results`.
     pub(super) content: i32,
     pub(super) results: String,
     pub(super) durability: Durability,
@@ -203,7 +204,8 @@ impl Producer {
 }
 
 impl Ended {
-    /// The outcome of a transaction that was lost because an earlier coordinator had it only in memory.
+    /// The outcome to report for a transaction that was lost in a failover, because the previous coordinator had it
+    /// only in memory. Such a transaction counts as aborted.
     pub(super) fn lost(id: TransactionId) -> Self {
         Self {
             id,
@@ -302,7 +304,8 @@ impl Transaction {
         BTreeSet::from_iter(partitions).len().max(BTreeSet::from_iter(groups).len()) <= PARTITIONS_MAX
     }
 
-    /// Adds partitions before their first append, so that an abort reaches them.
+    /// Adds partitions to the transaction. This must happen before the first append to them, so that they receive an
+    /// abort marker if the transaction is aborted.
     pub(super) fn add<'p>(&mut self, partitions: impl IntoIterator<Item = &'p PartitionRef>) {
         for of in partitions {
             self.partitions.entry(of.clone()).or_default();

@@ -8,13 +8,13 @@ use tidegate_types::{Assignor, ErrorCode, GroupId, MemberId, Offset, TopicName, 
 #[serde(rename_all = "snake_case")]
 pub enum MemberError {
     /// The group has no such member: it has left, or its session has timed out.
-    #[error("the group has no member '{0}'; it may have left or timed out, and must join again")]
+    #[error("the group has no member '{0}'; the member may have left or timed out, and must join again")]
     Unknown(MemberId),
     /// The request has the wrong member epoch: another client has joined with the same member id, or the request is
     /// stale.
     #[error(
-        "the member is at epoch {current}, not at {presented}: the request is stale, or another client has joined \
-         with the same member id"
+        "the request has member epoch {presented}, but the member is at epoch {current}: either the request is stale, \
+         or another client has joined with the same member id"
     )]
     Fenced {
         /// The current member epoch.
@@ -29,7 +29,10 @@ pub enum MemberError {
         current: Assignor,
     },
     /// An active member has the same instance id.
-    #[error("the instance id belongs to the active member '{member}'; wait until it leaves, or use another id")]
+    #[error(
+        "the instance id belongs to the active member '{member}'; wait until that member leaves the group, or use \
+         another instance id"
+    )]
     InstanceInUse { member: MemberId },
     /// The member cannot join, because the group's Kafka clients use a client-side assignor that the coordinator cannot
     /// replace.
@@ -91,10 +94,13 @@ pub enum CommitError {
     #[error("there is no group '{0}'")]
     GroupNotFound(GroupId),
     /// The group has members, so only they can commit.
-    #[error("the group has members ({members}), and only they can change its offsets; stop them first")]
+    #[error("the group has members ({members}), and only they can change its offsets; stop the members first")]
     GroupNotEmpty { members: usize },
     /// Members of the group read the topic, so its offsets cannot be deleted.
-    #[error("members of the group read the topic '{0}'; stop or unsubscribe them before deleting its offsets")]
+    #[error(
+        "members of the group read the topic '{0}'; stop or unsubscribe them before deleting the group's offsets for \
+         that topic"
+    )]
     TopicInUse(TopicName),
     /// The committed offset differs from the expected offset.
     #[error(

@@ -94,11 +94,11 @@ pub enum Error {
         /// Whether the offset is before the start of the log or after its end.
         reason: RangeReason,
     },
-    /// The records for this partition were not written. The produce request is a retry that no longer passes the
-    /// topic's validation. The first attempt reached only other partitions.
+    /// The records for this partition were not written. The first attempt of the produce request wrote only to other
+    /// partitions, and this retry was rejected because it no longer passes the topic's validation.
     #[error(
-        "these records were not written: the first attempt of the produce request did not write them, and the retry \
-         fails the topic's validation"
+        "the records for this partition were not written: this produce request is a retry that no longer passes the \
+         topic's validation, and its first attempt wrote only to other partitions"
     )]
     NotWritten,
     /// A client's record batch was rejected; nothing was written.
@@ -118,8 +118,8 @@ pub enum Error {
     },
     /// Copied batches must keep their offsets, but the log ends at a different offset; nothing was written.
     #[error(
-        "cannot append the batches at their original offsets: the partition's log ends at offset {end}, not at \
-         {expected}"
+        "cannot append the batches at their original offsets: the partition's log ends at offset {end}, not at the \
+         expected offset {expected}"
     )]
     OffsetMismatch {
         /// The first offset of the copied batches.
@@ -134,7 +134,7 @@ pub enum Error {
     )]
     UnknownProducerId(i64),
     /// A resource limit has been reached; nothing was written.
-    #[error("{what}: capacity exceeded; retry later")]
+    #[error("a capacity limit has been reached ({what}); retry later")]
     Overloaded {
         /// The resource whose limit was reached.
         what: &'static str,
@@ -175,7 +175,7 @@ pub enum Error {
     NodeNotFound(NodeId),
     #[error("there is no such reassignment")]
     ReassignmentNotFound,
-    /// A partition is being moved by the reassignment with this id.
+    /// One of the requested partitions is already being moved. Contains the id of the reassignment that is moving it.
     #[error(
         "reassignment {0} is already moving one of these partitions; wait for it to finish, or cancel it with \
          DELETE /v1/reassignments/{0}"
@@ -195,14 +195,17 @@ pub enum Error {
     /// The node is stopping; nothing was written.
     #[error("the node is stopping")]
     Draining,
-    /// The append was admitted and has not finished in time; it may still happen.
+    /// The append was accepted, but did not finish before the timeout. The records may still be written.
     #[error(
         "the write timed out, but may still complete; a retry can create duplicates unless the write is idempotent"
     )]
     WriteTimeout,
     /// The disk failed or the leader changed while records were being appended, or deleted from the log's start. The
     /// operation may or may not have taken effect.
-    #[error("the partition's leader changed or its disk failed during the request; the change may have been made")]
+    #[error(
+        "the partition's leader changed or its disk failed during the request, so the request may or may not have \
+         taken effect"
+    )]
     WriteOutcomeUnknown,
     /// A storage operation failed.
     #[error(transparent)]

@@ -11,7 +11,10 @@ pub enum QueueError {
     #[error("there is no queue '{0}'")]
     NotFound(GroupId),
     /// The coordinator's metadata lacks the queue.
-    #[error("the coordinator does not know the queue, which may have just been created or deleted")]
+    #[error(
+        "the coordinator does not know the queue, which may have just been created or deleted; if the queue is new, \
+         retry shortly"
+    )]
     Unknown,
     /// The name for a queue is already used by a consumer group.
     #[error("'{0}' is the name of a consumer group; choose another name for the queue")]
@@ -39,7 +42,10 @@ pub enum QueueError {
     InTransaction,
     /// This part of a queue snapshot belongs to an export or import that the coordinator does not know, for example
     /// after a failover. The client must start over.
-    #[error("the export or import of the queue's snapshot was interrupted; start again with part 0")]
+    #[error(
+        "the export or import of the queue's snapshot was interrupted, for example by a failover; start the export or \
+         import again from its first part (part 0)"
+    )]
     SnapshotInterrupted,
     /// The queue's current state does not allow the operation; the text says why.
     #[error("{0}")]

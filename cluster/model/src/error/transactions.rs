@@ -68,18 +68,18 @@ pub enum TransactionError {
     /// The request conflicts with another transaction that is still open. It can be retried after that transaction
     /// ends.
     #[error(
-        "another transaction is still unfinished, or this request's transaction could not be verified or ended yet; \
-         retry the request"
+        "the request cannot be carried out yet: either another transaction is still unfinished, or the server cannot \
+         yet verify or end this request's own transaction; retry the request"
     )]
     Conflict,
-    /// One of Kafka's clients has no open transaction, or has not added the partition to it.
-    #[error("the producer has no open transaction, or has not added the partition to it")]
+    /// The Kafka client has no open transaction, or has not added the partition to its transaction.
+    #[error("the producer has no open transaction, or has not added the partition to its open transaction")]
     NotOpen,
     /// An `EndTxn` arrived on a connection that is older than the transaction, so it may be a delayed duplicate from an
     /// earlier transaction.
     #[error(
-        "EndTxn was rejected because it may be a delayed duplicate from an earlier transaction: it arrived on an old \
-         connection; retry on a new connection"
+        "EndTxn was rejected because it arrived on an old connection, not the one that carried the producer's latest \
+         request, and so may be a delayed duplicate from an earlier transaction; retry on a new connection"
     )]
     OldConnection,
     /// A transaction's write requests (steps) are numbered, and this one is neither the next nor a retry of the last.
@@ -96,11 +96,14 @@ pub enum TransactionError {
     },
     /// A conditional append failed: there is a record at or after the expected offset, or the log ends before that
     /// offset.
-    #[error("the conditional append failed: the partition's records end at offset {records_end}, not at {expected}")]
+    #[error(
+        "the conditional append failed: the partition's records end at offset {records_end}, not at the expected \
+         offset {expected}"
+    )]
     ConditionFailed {
         /// The offset that the request expected.
         expected: Offset,
-        /// The offset after the last record that is not aborted.
+        /// The offset after the partition's last record, ignoring the records of aborted transactions.
         records_end: Offset,
     },
 }

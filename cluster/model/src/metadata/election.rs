@@ -67,8 +67,8 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// Returns the last leader epoch and the end offset that a log has up to `end`. `epochs` lists the first offset of
-    /// each leader epoch, in order.
+    /// Describes the part of a log below the offset `end`: the result contains `end`, and the leader epoch of the last
+    /// record before it. `epochs` lists the first offset of each leader epoch, in order.
     pub fn below(end: Offset, epochs: &[(LeaderEpoch, Offset)]) -> Self {
         let epoch = epochs.iter().rev().find(|(_, first)| *first < end).map(|(epoch, _)| *epoch);
         Self { epoch, end: end.get() }

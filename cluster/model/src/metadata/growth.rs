@@ -43,8 +43,9 @@ impl Growth {
         self.0.first().map(|earlier| earlier.partitions)
     }
 
-    /// The earlier partition counts within the idempotency window. The first attempt of a retried request may have been
-    /// partitioned with any of them.
+    /// The partition counts that the topic has had during the idempotency window, excluding the current count.
+    ///
+    /// The first attempt of a retried produce request may have used any of them to choose its partitions.
     pub fn recent(&self, now: Timestamp, window_ms: i64) -> impl Iterator<Item = u32> {
         self.0.iter().filter(move |earlier| earlier.is_recent(now, window_ms)).map(|earlier| earlier.partitions)
     }

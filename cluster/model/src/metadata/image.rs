@@ -24,7 +24,7 @@ use crate::security::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
 use crate::user_limit::user_limit;
 
-/// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
+/// A snapshot of the cluster's metadata, with its position in the metadata log (the HTTP header `Metadata-Version`).
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct VersionedImage {
     /// The index of the last entry that was applied.
@@ -51,7 +51,8 @@ pub struct MetadataImage {
     pub controller_config: ControllerConfig,
     /// The reassignments in progress and the latest that have ended, by id.
     pub reassignments: BTreeMap<u64, Reassignment>,
-    /// The latest topics that were deleted, the oldest first. A node that was down removes their directories.
+    /// The ids of the most recently deleted topics, oldest first. A node that was down during a deletion uses this list
+    /// to remove the topic's directories.
     pub deleted_topics: VecDeque<TopicId>,
     /// The last leader epochs of deleted topics, so that a new topic with the same name can start in a higher epoch.
     pub retired_names: Arc<RetiredNames>,
@@ -61,7 +62,7 @@ pub struct MetadataImage {
     pub topics: BTreeMap<TopicName, Arc<Topic>>,
     /// The names of the topics by their [`Topic::public_id`].
     pub public_ids: Arc<BTreeMap<TopicId, TopicName>>,
-    /// Assigned producer ids, and the names that are bound to them.
+    /// The producer ids that the cluster has assigned, and the registered producer names with their ids.
     pub producers: Producers,
     /// Audit events for account changes that have not been written to the audit topic yet.
     pub audit_outbox: AuditOutbox,
@@ -170,8 +171,8 @@ impl MetadataImage {
         u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
     }
 
-    /// The partitions whose replicas are in fewer racks than they could be. A broker without a rack is a rack of its
-    /// own.
+    /// The partitions whose replicas could be spread over more racks than they are now. Each broker that has no rack is
+    /// counted as a separate rack.
     pub fn partitions_lacking_racks(&self) -> impl Iterator<Item = (&Topic, PartitionIndex)> {
         let rack_of = |node: &NodeId| self.nodes.get(node).and_then(|node| node.rack.as_deref()).ok_or(*node);
         let racks: BTreeSet<_> =

@@ -96,7 +96,8 @@ impl Producers {
         last.saturating_add(1).max(FIRST_ASSIGNED_EPOCH)
     }
 
-    /// Claims the next `count` producer ids. `first` is the number of claimed ids that the caller knows of.
+    /// Reserves the next `count` producer ids. `first` is the number of ids reserved so far, as seen by the caller. The
+    /// request is rejected if that number is out of date.
     pub fn claim(&mut self, first: i64, count: u32) -> Result<(), CommandRejection> {
         let claimed = self
             .claimed
@@ -106,8 +107,9 @@ impl Producers {
         Ok(())
     }
 
-    /// Registers a producer name in its next epoch, which fences all clients that use an earlier one. After 32,768
-    /// epochs the name needs another producer id.
+    /// Registers a producer name with its next epoch, which fences all clients that use the name with an earlier epoch.
+    ///
+    /// The name needs a new producer id every 32,768 epochs, because the epoch in a record batch cannot count higher.
     pub fn bind(
         &mut self,
         name: &str,
@@ -199,7 +201,10 @@ impl BoundEpochs {
         self.0.contains_key(&producer_id)
     }
 
-    /// If a newer epoch has fenced the producer of a batch, returns that epoch.
+    /// Checks whether a batch's producer is fenced, and if so returns the current epoch of its producer name.
+    ///
+    /// The producer is fenced if the batch has an older epoch, or if its producer id is the hash of a name that has
+    /// since been registered.
     pub fn fence(&self, producer: ProducerSequence) -> Option<i64> {
         let is_unbound = matches!(ProducerId::from_i64(producer.id), Some(ProducerId::Named(_)));
         self.0.get(&producer.id).copied().filter(|bound| is_unbound || producer.epoch < epoch_in_batch(*bound))

@@ -45,7 +45,8 @@ pub enum QuorumError {
     /// No leader of the quorum was reached, or the request needs the leader and this node is not the leader. Nothing
     /// was changed.
     #[error(
-        "the request did not reach the quorum's leader: {} leads the metadata quorum",
+        "the request did not reach the leader of the metadata quorum, so nothing was changed; {} is known to be the \
+         leader",
         .leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"))
     )]
     NotLeader {
@@ -79,7 +80,8 @@ pub struct QuorumMembership {
     pub voters: Vec<NodeId>,
     /// The nodes that receive the metadata without voting, by id.
     pub learners: Vec<NodeId>,
-    /// The new voters, while the voters are being changed. `voters` has the old and the new ones then.
+    /// The target set of voters during a change of the quorum's membership. During such a change, `voters` contains
+    /// both the old and the new voters.
     pub next_voters: Option<Vec<NodeId>>,
     /// The old voters, while the voters are being changed.
     pub previous_voters: Option<Vec<NodeId>>,
@@ -149,7 +151,8 @@ pub struct QuorumMetrics {
     pub failure: Option<String>,
 }
 
-/// How far the members have copied the metadata log. Nodes send it to each other, so its fields are never renamed.
+/// How far each quorum member has replicated the metadata log. Nodes send this structure to each other, so its fields
+/// must never be renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumProgress {
     /// The leader of the quorum.

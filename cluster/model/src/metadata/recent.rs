@@ -27,7 +27,8 @@ pub struct RecentChange {
 pub struct RecentChanges(VecDeque<RecentChange>);
 
 impl RecentChanges {
-    /// Adds the differences between two images. Internal topics are left out.
+    /// Compares two versions of the metadata, and adds the changes to nodes, topics and cluster configs to the list of
+    /// recent changes. Changes to internal topics are left out.
     pub fn note(&mut self, before: &MetadataImage, after: &MetadataImage, at: Timestamp) {
         let mut add = |kind, node, topic: Option<&TopicName>| {
             if !topic.is_some_and(TopicName::is_internal) {

@@ -27,8 +27,11 @@ impl ClusterSecret {
         self.derive_id(NAMED_IDS, &[Principal::ANONYMOUS.name().as_bytes(), name.as_bytes()])
     }
 
-    /// Derives a producer id from `fields`. The id has the bit `kind` set, and its lower bits are a SipHash-2-4 keyed
-    /// with the first half of the secret. Logs contain these ids, so the hash must never change.
+    /// Derives a producer id from `fields`.
+    ///
+    /// `kind` is a single bit that is set in the id and marks its type. The bits below it come from a SipHash-2-4 of
+    /// `kind` and `fields`, keyed with the first half of the cluster secret. Logs contain these ids, so the hash must
+    /// never change.
     pub fn derive_id(&self, kind: i64, fields: &[&[u8]]) -> i64 {
         let (halves, _) = self.0.as_chunks::<16>();
         let mut hasher = SipHasher24::new_with_key(&halves[0]);

@@ -18,7 +18,7 @@ use super::terms::{Address, NEVER, SourceIndex};
 const HAS_EXPIRY: u64 = 1;
 const HAS_SOURCE: u64 = 2;
 
-/// A queue record that has not been delivered yet. Its offset is at most [`Offset::MAX`].
+/// A queue record that has not been delivered yet. The record's offset must not exceed [`Offset::MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BacklogEntry {
     pub(super) address: Address,

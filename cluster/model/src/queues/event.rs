@@ -35,7 +35,8 @@ pub(super) enum Event {
         records: Backlog,
     },
     Delayed(Timer),
-    /// Queues up to `most` delayed records for delivery, earliest first, if they are due at the given time.
+    /// Makes up to `most` delayed records available for delivery, earliest first. Only records that are due at the time
+    /// `at` are included.
     Due {
         at: Timestamp,
         most: usize,

@@ -75,7 +75,8 @@ impl State {
         }
     }
 
-    /// The records of the key with this hash, in their order. Those that are still delayed are left out.
+    /// The unfinished records whose record key has this hash, in delivery order. Records that are still delayed are
+    /// left out.
     pub fn records_of_key(&self, key: NonZeroU64) -> impl Iterator<Item = OpenRecord> {
         self.records_of(FifoId::Key(key))
     }
@@ -164,7 +165,8 @@ fn smallest<T: Ord>(items: impl Iterator<Item = T>, most: usize) -> Vec<T> {
     kept.into_sorted_vec()
 }
 
-/// Merges the closest of the ascending ranges until at most `most` are left.
+/// Reduces a sorted list of offset ranges to at most `most` ranges, by merging the neighbors that have the smallest
+/// gaps between them.
 fn coarsened(ranges: &[Range<Offset>], most: usize) -> Vec<Range<Offset>> {
     let gaps = ranges.windows(2).map(|pair| (Reverse(pair[1].start.since(pair[0].end)), pair[1].start));
     let mut starts = Vec::from_iter(smallest(gaps, most.saturating_sub(1)).into_iter().map(|(_, start)| start));

@@ -91,7 +91,8 @@ impl Queue {
         self.now = now;
     }
 
-    /// Changes the rules for subsequent calls, except for the delivery order, which is fixed.
+    /// Replaces the queue's rules for subsequent calls. The delivery order in `rules` is ignored, because a queue's
+    /// delivery order cannot be changed.
     pub fn set_rules(&mut self, rules: QueueRules) {
         self.rules = QueueRules { order: self.rules.order, ..rules };
     }
@@ -201,7 +202,8 @@ pub fn shortened(text: &str) -> Box<str> {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into()
 }
 
-/// When a record's lease expires. Among records with the same key, the first record expires first.
+/// When a record's lease expires. Equal expiry times are sorted by the records' serial numbers, so that records with
+/// the same key expire in delivery order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Deadline {
     pub(super) at: Instant,

@@ -19,8 +19,8 @@ use super::terms::{
 use crate::error::QueueError;
 use crate::metadata::queue::Order;
 
-/// Sets the smallest part of a queue's read-ahead limit that one partition gets: a hundredth. The limit is otherwise
-/// divided evenly, so with 10 partitions each gets a tenth.
+/// A queue's read-ahead limit is divided by the number of its partitions, but never by more than this number. With 10
+/// partitions, each may use a tenth of the limit; with 100 or more, each may use a hundredth.
 const READY_DIVISOR_MAX: usize = 100;
 /// A queue uses offset ranges to remember which dead letters an operator has sent back for redelivery or discarded.
 /// This is the maximum number of such ranges. A request that needs more is rejected.
@@ -68,8 +68,8 @@ pub enum DeadLetterChoice {
 pub enum Refusal {
     /// The queue does not read this partition, or the operation does not apply to its kind (ordinary or dead-letter).
     #[error(
-        "the queue does not read this partition, or the partition is of the wrong kind (ordinary or dead-letter) for \
-         this operation"
+        "the queue does not read this partition, or the operation needs a partition of the dead-letter topic and was \
+         given an ordinary partition, or the reverse"
     )]
     UnknownSource,
     /// The records that were read are out of date, because a seek, a log deletion or another read has moved the queue's
@@ -84,8 +84,9 @@ pub enum Refusal {
     InvalidScan,
     /// The redriven or discarded dead letters would form more than 10,000 separate offset ranges.
     #[error(
-        "too many dead letters were redriven (sent back to the queue) or discarded individually; instead, select all \
-         dead letters before an offset, as with `tidegate queue redrive --before`"
+        "the queue cannot keep track of any more dead letters that are selected individually to be redriven (sent back \
+         to the queue) or discarded; instead, select all dead letters before an offset, as with `tidegate queue \
+         redrive --before`"
     )]
     TooManyRanges,
     /// The snapshot is not a valid export of a queue.

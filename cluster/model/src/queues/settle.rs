@@ -53,8 +53,9 @@ pub enum AckType {
     },
     /// Return the record to the queue without counting a failure.
     Release,
-    /// The node leased the record but could not send it to the worker, so the record returns to the queue. It stays
-    /// leased if the worker may have received it by retrying the same receive request.
+    /// The node leased the record but could not send it to the worker, so the record returns to the queue. As an
+    /// exception, the record stays leased if the response to a retry of the same receive request may have delivered it
+    /// to the worker.
     Unsent,
     /// Return the record to the queue after a delay, without counting a failure.
     Postpone {
@@ -315,7 +316,8 @@ impl Queue {
         self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Delayed { due } });
     }
 
-    /// Ends the lease of a record, and those of the later records of its key.
+    /// Ends a record's lease and moves the record to `stage`. If the record is ordered by key, later leased records
+    /// with the same key return to the queue too.
     fn take_back(&mut self, address: Address, stage: Stage) {
         let in_flight = &self.state.in_flight[&address];
         if in_flight.fifo.is_key() {

@@ -41,7 +41,8 @@ pub struct State {
     pub(super) in_flight: BTreeMap<Address, InFlight>,
     /// The leases that still have at least one record.
     pub(super) leases: BTreeMap<u64, Lease>,
-    /// The leased records that open transactions acknowledge, with the ids of their producers.
+    /// The leased records that have been acknowledged in a transaction that is still open. Each maps to the producer id
+    /// of that transaction.
     pub(super) locks: BTreeMap<Address, i64>,
     pub(super) next_lease: u64,
     pub(super) next_serial: u64,
@@ -97,8 +98,8 @@ impl State {
         lowest_of_each(self.undelivered().chain(self.in_flight.keys().copied()))
     }
 
-    /// Returns some of the undelivered records, always including the one with the lowest offset in each partition. The
-    /// caller can therefore find that offset without visiting every record.
+    /// Returns a subset of the undelivered records, which always includes each partition's first undelivered record.
+    /// The caller can therefore find a partition's lowest undelivered offset without visiting every record.
     pub(super) fn undelivered(&self) -> impl Iterator<Item = Address> {
         let unread =
             self.sources().filter_map(|(source, _)| Some(Address { source, offset: self.unread(source)?.start }));

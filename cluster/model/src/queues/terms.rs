@@ -212,7 +212,8 @@ pub enum End {
     Compacted,
     /// The record was deleted from its log.
     Lost,
-    /// A seek skipped the record, or rewound to read it again.
+    /// The queue stopped tracking the record because of a seek. The seek either moved past the record, or moved back so
+    /// that the record will be read again.
     Skipped,
 }
 

@@ -5,8 +5,9 @@ use std::collections::BinaryHeap;
 
 use super::terms::Timer;
 
-/// A priority queue split into heaps of at most `HEAP_TIMERS` entries. A single large heap would grow by doubling, and
-/// an idle allocator does not release the outgrown buffers.
+/// A priority queue of delayed records, split into heaps of at most `HEAP_TIMERS` entries to save memory. A single
+/// large heap would move to a buffer of twice the size whenever it is full, and the allocator does not return the old
+/// buffers to the operating system while it is idle.
 #[derive(Debug, Default)]
 pub(super) struct Timers<const HEAP_TIMERS: usize = 65_536> {
     /// The heaps of delayed records, none of them empty. A queue's memory limit allows about a hundred full heaps.

@@ -101,12 +101,18 @@ pub enum AccountRejection {
     )]
     ImportedBefore,
     /// A restore has skipped some of the backup's account entries, which must be imported in order.
-    #[error("cannot import the accounts: earlier entries of the backup are missing; start again with `first` = 0")]
-    ImportHasGap,
-    /// The chain in which each token has created the next would be longer than `GENERATIONS_MAX`.
     #[error(
-        "cannot create the token: a chain in which each token creates the next is limited to {GENERATIONS_MAX} \
-         tokens; authenticate with a token from earlier in the chain"
+        "cannot import the accounts: entries must be imported in order, but the entries before the index in the \
+         request's field `first` have not all been imported; start the import again from the beginning, with \
+         `first` = 0"
+    )]
+    ImportHasGap,
+    /// A token can create another token, which can create a third, and so on. The new token would make such a chain
+    /// longer than `GENERATIONS_MAX` tokens.
+    #[error(
+        "cannot create the token: your token was itself created with another token, and such a chain may have at most \
+         {GENERATIONS_MAX} tokens; authenticate with a token from earlier in the chain, such as the one that created \
+         yours"
     )]
     TooManyGenerations,
     /// The tokens take too much memory.
@@ -118,7 +124,8 @@ pub enum AccountRejection {
     /// The maximum number of users, ACLs or quotas is reached.
     #[error(
         "the change exceeds a limit: a cluster has at most {USERS_MAX} users, {QUOTAS_MAX} quotas and {ACLS_MAX} ACLs, \
-         of which {ACLS_PER_NAME_MAX} may be for one principal and resource name"
+         and at most {ACLS_PER_NAME_MAX} ACLs may have the same principal and resource name; delete unused users, \
+         quotas or ACLs"
     )]
     TooMany,
 }
@@ -181,8 +188,8 @@ impl Accounts {
         &self.acls
     }
 
-    /// A copy that contains only the ACLs, shared with the original. An idle connection can hold the copy without
-    /// keeping removed tokens in memory.
+    /// Returns accounts that have the same ACLs (in shared memory), but no users, tokens or quotas. An idle connection
+    /// can hold the result without keeping tokens in memory after they have been removed.
     pub fn only_acls(&self) -> Self {
         Self { acls: self.acls.clone(), ..Self::default() }
     }

@@ -29,8 +29,9 @@ impl Operations {
         if matches!(operation, Operation::All) { Self::ALL } else { Self(1 << operation as u16) }
     }
 
-    /// The operations that are allowed when `operation` is. Every operation implies `describe`, because its response
-    /// describes the resource.
+    /// The operations that permission for `operation` grants, including `operation` itself. Every operation implies
+    /// `describe`, because the response to any operation reveals information about the resource. Altering configs also
+    /// implies describing them.
     pub(super) fn implied_by(operation: Operation) -> Self {
         let configs = if operation == Operation::AlterConfigs { Operation::DescribeConfigs } else { operation };
         Self::only(operation) | Self::only(configs) | Self::only(Operation::Describe)

@@ -131,8 +131,8 @@ impl AuditedRequest {
         Self { kind, describe: Box::new(describe), is_recorded: AtomicBool::new(false) }
     }
 
-    /// Whether the event has been stored in the metadata. If not, the protocol handler queues one with
-    /// `Gateway::audit`.
+    /// Whether the request's audit event has been stored in the metadata. If not, the protocol handler must queue an
+    /// audit event itself, with `Gateway::audit`.
     pub fn is_recorded(&self) -> bool {
         self.is_recorded.load(Ordering::Relaxed)
     }
@@ -174,8 +174,9 @@ struct Refusals {
 }
 
 impl Refusals {
-    /// Whether a denied request from `source` gets an audit event, and if so counts it. Returns false once the source
-    /// has used up its part of the 100 events that are allowed per second.
+    /// Decides whether a denied request from `source` gets an audit event, and if so counts the event. All sources
+    /// together get at most 100 events per second, and one source gets at most about three quarters of what the others
+    /// have left unused.
     fn admit(&mut self, source: &str, now: Duration) -> bool {
         if self.second != now.as_secs() {
             *self = Self { second: now.as_secs(), by_source: HashMap::new() };

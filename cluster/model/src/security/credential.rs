@@ -20,8 +20,8 @@ pub struct Credential {
     /// When the user was created, if the user is stored in the metadata. The time distinguishes the user from a later
     /// one with the same name.
     pub user_since: Option<Timestamp>,
-    /// When the expired token may be deleted from the metadata. After this time, a missing token may have expired
-    /// rather than been revoked.
+    /// The time from which the token may be deleted from the metadata because it has expired. If the token is missing
+    /// after this time, that does not prove that it was revoked.
     pub removed_at: Option<Timestamp>,
     /// The metadata version at which the credential was seen. A node with older metadata may not know the credential
     /// yet, and must not conclude that it was revoked.

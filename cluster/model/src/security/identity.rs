@@ -129,7 +129,7 @@ pub enum AccessReason {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
     pub reason: AccessReason,
-    /// The ACLs that deny the operation, else those that allow it.
+    /// The ACLs that deny the operation. If none denies it, the ACLs that allow it.
     pub acls: Vec<Acl>,
 }
 

@@ -105,9 +105,9 @@ pub struct Logins {
 impl Logins {
     /// Decides whether a password login is accepted from the cache, must be hashed, or is throttled.
     ///
-    /// The attempt counts as a failure until [`Logins::remember`] reports success, so disconnecting early does not
-    /// avoid the limit. Repeating the previous password is not counted again, because all of a client's connections
-    /// send the same password.
+    /// An attempt that must be hashed counts as a failure until [`Logins::remember`] reports success, so a client
+    /// cannot avoid the limit by disconnecting early. An attempt with the same password as the last counted attempt is
+    /// not counted again. Otherwise, a client that opens many connections at once would be throttled.
     pub fn attempt(&mut self, login: &Login, guess: &Fingerprint, now: Duration) -> Attempt {
         if now >= self.next_sweep {
             self.counters.retain(|_, counter| counter.end > now);

@@ -77,7 +77,8 @@ impl Queue {
 }
 
 impl AuditOutbox {
-    /// Whether a key in the accounts' part of the store belongs to an audit event.
+    /// Whether a storage key belongs to an audit event rather than to an account record. Both are kept in the same part
+    /// of the metadata store.
     pub fn is_key(key: &[u8]) -> bool {
         key.first() == Some(&KEY_LETTER)
     }

@@ -40,7 +40,10 @@ impl Password {
         ScramParameters { salt: self.salt, iterations: self.iterations.get() }
     }
 
-    /// Recovers the stored key from a SCRAM client proof over the messages in `signed`.
+    /// Computes the SCRAM `StoredKey` that a client's `proof` implies.
+    ///
+    /// It equals this password's stored key if the client knows the password. `signed` is the SCRAM `AuthMessage`, the
+    /// text that the client has signed.
     pub fn key_of_proof(&self, signed: &str, mut proof: [u8; 32]) -> [u8; 32] {
         let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.stored_key), signed.as_bytes());
         proof.iter_mut().zip(signature.as_ref()).for_each(|(byte, mask)| *byte ^= mask);
@@ -76,8 +79,8 @@ impl Password {
         self.iterations <= ITERATIONS
     }
 
-    /// Whether `text` is the password. This takes milliseconds. How long the comparison takes depends only on a salted
-    /// hash.
+    /// Whether `text` is the password. Hashing `text` takes milliseconds. The comparison need not run in constant time,
+    /// because it compares only salted hashes.
     pub fn matches(&self, text: &str) -> bool {
         Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key
     }

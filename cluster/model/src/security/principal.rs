@@ -16,8 +16,10 @@ const NAME_BYTES_MAX: usize = 512;
 pub struct Principal(Cow<'static, str>);
 
 impl Principal {
-    /// The principal of callers on a node that requires no credentials, named as in Kafka. Producer ids in existing
-    /// logs are hashed with it, so it must not change.
+    /// The principal of all callers when the node requires no credentials.
+    ///
+    /// Kafka uses the same name. The name must not change, because it is an input to the hash from which producer ids
+    /// in existing logs were derived.
     pub const ANONYMOUS: Self = Self(Cow::Borrowed("User:ANONYMOUS"));
     /// The node itself. Only the node writes to internal topics.
     pub const NODE: Self = Self(Cow::Borrowed("Node"));
@@ -26,28 +28,32 @@ impl Principal {
     /// The user that the first start creates.
     pub const ADMIN: Self = Self(Cow::Borrowed("User:admin"));
 
-    /// Reads `User:NAME` or `Group:NAME`. `None` for another type, and for a name that is empty, too long or has a
-    /// control character.
+    /// Parses `User:NAME` or `Group:NAME`. Returns `None` for any other prefix, for `Group:*`, and for a name that is
+    /// empty, is too long or contains a control character.
     pub fn parse(text: &str) -> Option<Self> {
         let name = text.strip_prefix(USER).or_else(|| text.strip_prefix(GROUP).filter(|name| *name != "*"))?;
         let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control);
         is_valid.then(|| Self(Cow::Owned(text.to_owned())))
     }
 
-    /// The principal of one user. `None` as in [`Principal::parse`], and for the names `*` and `ANONYMOUS`.
+    /// Returns `User:NAME`, or `None` if the name is empty, is too long, contains a control character, or is one of the
+    /// reserved names `*` and `ANONYMOUS`.
     pub fn user(name: &str) -> Option<Self> {
         Self::parse(&format!("{USER}{name}")).filter(|user| *user != Self::ANY_USER && *user != Self::ANONYMOUS)
     }
 
-    /// The principal of a user in the metadata: 1 to 64 letters, digits, `.`, `_`, `@` or `-`, not only dots. Names
-    /// from issuers and certificates have `/` or `=`, so they never collide with a local user's name.
+    /// The principal of a local user, which is a user stored in the cluster's metadata.
+    ///
+    /// Returns `None` unless the name has 1 to 64 ASCII letters, digits, `.`, `_`, `@` or `-`, and is neither all dots
+    /// nor `ANONYMOUS`. The names of users from external token issuers and from client certificates contain `/` or `=`,
+    /// so they never collide with a local user's name.
     pub fn local_user(name: &str) -> Option<Self> {
         let is_plain =
             name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte));
         Self::user(name).filter(|_| is_plain && name.bytes().any(|byte| byte != b'.'))
     }
 
-    /// The principal of a group. `None` as in [`Principal::parse`].
+    /// Returns `Group:NAME`, or `None` if the name is empty, is too long, contains a control character, or is `*`.
     pub fn group(name: &str) -> Option<Self> {
         Self::parse(&format!("{GROUP}{name}"))
     }

@@ -267,7 +267,10 @@ impl Drop for InFlight {
     }
 }
 
-/// A node's meters, keyed by owner and rate. Changing a quota therefore resets its usage.
+/// A node's quota meters, each of which tracks the usage of one principal or token.
+///
+/// A meter is looked up by its owner and its limits, so after a quota is changed, the owner gets a different meter and
+/// its earlier usage no longer counts.
 #[derive(Debug, Default)]
 pub struct Meters(Mutex<MeterTable>);
 

@@ -17,7 +17,8 @@ impl Revision {
     }
 }
 
-/// Equal accounts have different revisions on different nodes, so comparisons of accounts ignore the revision.
+/// All revisions compare as equal, so that `==` on `Accounts` ignores this field. Otherwise, two nodes with the same
+/// users, tokens and ACLs would appear to differ, because each node creates its own revisions.
 impl PartialEq for Revision {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -131,7 +131,8 @@ impl Scope {
         if is_inside { self.all_operations() } else { Operations::NONE }
     }
 
-    /// The field in which `other` allows more than this scope; `None` if `other` is a subset.
+    /// The name of the first field, such as `topics`, in which `other` allows something that this scope does not.
+    /// Returns `None` if this scope allows everything that `other` allows.
     pub fn exceeded_by(&self, other: &Self) -> Option<&'static str> {
         let covers = |own: &[NamePattern], others: &[NamePattern]| {
             others.iter().all(|other| own.iter().any(|own| own.covers(other)))

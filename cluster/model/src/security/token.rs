@@ -116,14 +116,16 @@ pub enum TokenKind {
     Key,
     /// A token that a caller has made for its own principal.
     Token,
-    /// A credential that authenticates its creator for a single request.
+    /// A credential that is valid for a single request to one URL path. The request runs as the principal that created
+    /// the ticket.
     Ticket {
         /// The only path for which the ticket is valid.
         path: String,
         /// The latest time at which the ticket can be used.
         redeem_by: Timestamp,
     },
-    /// A credential that authenticates its creator for any number of requests to one path.
+    /// A credential that is valid for any number of requests to one URL path. The requests run as the principal that
+    /// created the ticket.
     ReusableTicket {
         /// The only path for which the ticket is valid.
         path: String,
@@ -194,8 +196,8 @@ impl Token {
         }
     }
 
-    /// The token's estimated memory, in bytes. All nodes must reject the same tokens, so changing this estimate
-    /// requires a new cluster version.
+    /// The token's estimated memory, in bytes. A new token is rejected if it would exceed a limit on token memory, and
+    /// all nodes must reach the same decision. Changing this estimate therefore requires a new cluster version.
     pub(super) fn weight(&self) -> usize {
         let lists = self.scope.iter().flat_map(|scope| [&scope.topics, &scope.groups, &scope.transactional_ids]);
         let patterns = lists.flatten().map(|pattern| pattern.text());

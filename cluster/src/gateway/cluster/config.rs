@@ -12,11 +12,12 @@ use crate::gateway::Gateway;
 use crate::gateway::topics::config_violation;
 
 impl Gateway {
-    /// Sets configs of the cluster, or with `None` resets them to their defaults. When this returns, the new values
-    /// apply on this node, also to existing topics.
+    /// Sets cluster-wide configs. A value of `None` resets a config to its default. When this function returns, the new
+    /// values are in effect on this node, including for existing topics.
     ///
     /// # Errors
-    /// [`Error::UnknownClusterConfig`], [`Error::Invalid`], or a quorum error. Nothing was changed.
+    /// [`Error::UnknownClusterConfig`], [`Error::Invalid`] or [`Error::ClusterChangeRefused`] if nothing was changed.
+    /// After an error of the metadata quorum, the change may still take effect.
     pub async fn alter_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<(), Error> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
         let (set, unset) = split(change)?;

@@ -33,11 +33,12 @@ pub struct PartitionLag {
 }
 
 impl Gateway {
-    /// The groups that the caller may describe, by name.
+    /// Lists the groups that the caller may describe, ordered by name.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if a coordinator is not available, or why its partition is closed. A list is never
-    /// incomplete.
+    /// Fails rather than return an incomplete list. The error is [`Error::LeaderUnavailable`] if a group coordinator is
+    /// not available. In a single-node cluster, it can also be the failure that stopped a partition of the internal
+    /// offsets topic.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
         let mut all: Vec<_> =
             self.groups_by_coordinator().await?.into_iter().flatten().filter(|it| self.sees_group(&it.group)).collect();
@@ -130,9 +131,10 @@ impl Gateway {
         join_all(all.into_iter().map(lag)).await.into_iter().flatten().collect()
     }
 
-    /// Returns a group's committed offsets for export. If a log was truncated below a committed offset, the truncation
-    /// point is returned instead. The offset could not be corrected later, because the export contains no leader
-    /// epochs.
+    /// Returns a group's committed offsets for export.
+    ///
+    /// If a log was truncated below a committed offset, the truncation point is returned instead. This correction must
+    /// be made now, because detecting a truncation needs the offset's leader epoch, which the export does not contain.
     ///
     /// # Errors
     /// As [`Gateway::describe_group`].

@@ -121,11 +121,12 @@ impl Gateway {
         Ok(checked.collect())
     }
 
-    /// Deletes a group's offsets in these partitions. Returns the refused ones.
+    /// Deletes a group's committed offsets in these partitions. Returns the partitions whose offsets were not deleted,
+    /// each with its error.
     ///
     /// # Errors
-    /// [`Error::Access`], [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`]; [`Error::Transaction`] while
-    /// one of the offsets is pending.
+    /// [`Error::Access`], [`CommitError::GroupNotFound`], [`CommitError::GroupNotEmpty`]; [`Error::Transaction`] if a
+    /// transaction that is still open has written one of the offsets.
     pub async fn delete_kafka_offsets(
         &self,
         group: &GroupId,

@@ -14,8 +14,10 @@ use crate::gateway::Gateway;
 
 /// How long one request to a group coordinator on another node waits for a change that affects the polling member.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
-/// The time allowed for a "poll has ended" message to reach the group coordinator. The message is normally sent without
-/// waiting. If less than this time remains until the deadline, the sender waits for the coordinator's response.
+/// The time allowed for a "poll has ended" message to reach the group coordinator. The message must arrive before
+/// `idle_at`, when the coordinator would store the session timeout for the member instead of the longer processing
+/// timeout. If at most this much time remains, the sender waits for the coordinator's response; otherwise it does not
+/// wait.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
 
 /// When dropped, tells the coordinator that the client disconnected during a poll, which starts the member's session
@@ -33,9 +35,9 @@ impl DisconnectGuard<'_> {
     /// Tells the coordinator to start the member's processing timeout, the time allowed for handling the polled
     /// records.
     ///
-    /// Without this message, the coordinator would store the shorter session timeout for the member at `idle_at`. If
-    /// that time is at most a second away, this function waits for the coordinator's response, so that a failover
-    /// cannot leave the member with the shorter timeout.
+    /// If this message has not arrived by the time `idle_at`, the coordinator stores the session timeout for the
+    /// member, which is shorter. This function normally does not wait for a response. It does wait if `idle_at` is at
+    /// most a second away, so that a coordinator failover cannot leave the member with the shorter timeout.
     ///
     /// # Errors
     /// [`Error::Member`], and write errors. The records must then not be returned to the member.

@@ -189,7 +189,8 @@ impl Gateway {
         }
     }
 
-    /// Checks the permission to commit the positions of a cursor.
+    /// Checks that the caller may commit the group's offsets in the topics for which the member's `cursor` has
+    /// positions.
     fn authorize_cursor(&self, group: &GroupId, cursor: Option<&GroupCursor>) -> Result<(), Error> {
         let names =
             cursor.filter(|_| !self.is_trusted()).map(|cursor| self.names(&positions(cursor))).unwrap_or_default();

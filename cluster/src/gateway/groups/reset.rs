@@ -37,8 +37,8 @@ impl Gateway {
     /// nothing.
     ///
     /// # Errors
-    /// [`CommitError::GroupNotFound`] without `topics`, [`Error::TopicNotFound`], [`Error::Invalid`] for too many
-    /// partitions, or why a partition is not available.
+    /// [`CommitError::GroupNotFound`] if `topics` is empty and the group does not exist; [`Error::TopicNotFound`];
+    /// [`Error::Invalid`] for too many partitions; or the error that makes a partition unavailable.
     pub async fn plan_reset(
         &self,
         group: &GroupId,

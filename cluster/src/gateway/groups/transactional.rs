@@ -90,9 +90,10 @@ impl Gateway {
     /// Writes the group offsets that take effect when a transaction commits, and waits for the write's acknowledgement.
     /// The caller applies the timeout.
     ///
-    /// The write is rejected unless the group's committed offset equals the position at which the member started
-    /// processing. If only transaction markers, aborted records or deleted records lie between the two, no record would
-    /// be skipped. The write is then retried starting from the committed offset.
+    /// The coordinator rejects the write unless the group's committed offset equals the position at which the member
+    /// started processing. This function then checks whether the committed offset is lower, with only transaction
+    /// markers, aborted records or deleted records between the two. In that case the commit would skip no record, so
+    /// the write is retried with the committed offset as its start position.
     pub(crate) async fn write_offsets(
         &self,
         prepared: PreparedOffsets,

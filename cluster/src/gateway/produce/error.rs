@@ -32,7 +32,7 @@ pub enum ProduceError {
         /// The maximum per request, [`tidegate_types::Limits::records_per_request`].
         limit: usize,
     },
-    /// Records that have to be in one batch exceed the topic's `max.message.bytes`.
+    /// A batch would exceed the topic's `max.message.bytes`, and its records cannot be split into several batches.
     #[error("{} takes {actual} bytes, more than max.message.bytes = {limit}", too_large_subject(*index))]
     TooLarge {
         /// The index of the record, if one record is too large by itself.

@@ -28,8 +28,8 @@ use crate::stored::append::{Acks, AppendReceipt, Payload, PendingAppend};
 
 /// How long one caller may decompress batches before it yields the thread to other callers.
 const TIME_SLICE: Duration = Duration::from_millis(20);
-/// The minimum produce timeout. Kafka does not fsync before it acknowledges, so its clients may ask for less time than
-/// an fsync takes here.
+/// A produce request with a shorter timeout gets this timeout instead. Kafka clients may choose timeouts that are too
+/// short for an fsync, because Kafka, unlike this server, does not fsync before it acknowledges a write.
 const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Once a request has this many record errors, each further batch lists only its first error.
 const LISTED_ERRORS_MAX: usize = 10_000;

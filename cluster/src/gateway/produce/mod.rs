@@ -57,8 +57,9 @@ pub struct Produce<'g> {
     /// The caller's identity, if its token's scope restricts which records it may write or read.
     identity: Option<Arc<Identity>>,
     parts: Vec<Part<'g>>,
-    /// For each partition, the index of its batch builder in `parts`. Partitions without a builder also have the value
-    /// 0. The vector stays empty while the request writes to only one partition.
+    /// For each partition, the index of its batch builder in `parts`. The value 0 means that the partition has no
+    /// builder, unless it is the partition of `parts[0]`. The vector stays empty while the request writes to only one
+    /// partition.
     places: Vec<u32>,
     /// The partition of each record. Incomplete if the request is certain to be rejected (`is_final`).
     records: Vec<RecordPlacement>,
@@ -105,9 +106,9 @@ impl Gateway {
     /// Begins a produce to `topic`, under the topic's current configuration.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], even if another topic has taken the name; [`Error::Invalid`] for internal topics and
-    /// for a producer's epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the
-    /// cluster starts for the first time.
+    /// [`Error::TopicNotFound`] if the topic was deleted, even if a new topic has the same name; [`Error::Invalid`] for
+    /// an internal topic, or for a producer epoch that the cluster has not assigned; [`Error::ProducerFenced`];
+    /// [`Error::LeaderUnavailable`] while the cluster starts for the first time.
     pub fn produce(&self, topic: &Topic, options: ProduceOptions) -> Result<Produce<'_>, Error> {
         self.produce_within(topic, options, &self.broker.config().limits)
     }
@@ -178,12 +179,13 @@ impl<'g> Produce<'g> {
         }
     }
 
-    /// Adds a record. If it breaks a rule, [`Produce::submit`] returns the error, together with those of other records.
+    /// Adds a record to the request. Most validation errors are not returned here, but collected for all records and
+    /// returned by [`Produce::submit`].
     ///
     /// # Errors
     /// [`ProduceError::TooMany`], [`ProduceError::PartitionNotFound`], [`ProduceError::TooLarge`],
-    /// [`ProduceError::RecordsTooLarge`]; [`Error::Access`] if it breaks the rule of the caller's token. The rest
-    /// of the request need not be read.
+    /// [`ProduceError::RecordsTooLarge`]; [`Error::Access`] if the scope of the caller's token does not allow the
+    /// record. After any of these errors, the caller need not read the rest of the request.
     pub fn push(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
         let identity = self.identity.clone();
         let Some(rule) = identity.as_ref().and_then(|identity| identity.scope.as_ref()?.writes.as_ref()) else {
@@ -222,9 +224,9 @@ impl<'g> Produce<'g> {
         Ok(())
     }
 
-    /// The request's limit on records if it may be split into several batches per partition, or `None` if it may not be
-    /// split. Requests with sequence numbers are never split, because a partition deduplicates only a producer's last
-    /// few batches.
+    /// If the request may be split into several batches per partition, returns the maximum number of records that it
+    /// may have; otherwise `None`. Requests with sequence numbers are never split, because a partition deduplicates
+    /// only a producer's last few batches.
     fn divisible_records(&self) -> Option<usize> {
         self.options.divisible_records.filter(|_| !matches!(self.options.identity, RequestIdentity::Sequence { .. }))
     }
@@ -531,8 +533,8 @@ impl<'g> Produce<'g> {
     }
 }
 
-/// Rejects a request if a partition has seen its `Idempotency-Key` with different content. The check is made first, so
-/// that such a request is not written to the other partitions either.
+/// Rejects a request if this partition has seen its `Idempotency-Key` with different content. The check runs before any
+/// of the request's records are queued, so that a rejected request is not written to its other partitions either.
 fn check_keys(
     partition: &Partition,
     mut sequences: impl Iterator<Item = (ProducerSequence, u32)>,

@@ -30,9 +30,9 @@ pub struct PendingProduce {
     pub(super) leader_check: Option<Box<LeaderCheck>>,
 }
 
-/// Keeps a leader that has been replaced from rejecting a valid request. Such a leader lacks its successor's records,
-/// so it can see a sequence gap or a failed `expected_offset` where there is none, and clients do not retry after those
-/// errors.
+/// Checks whether a rejection came from a leader that has already been replaced. Such a leader lacks its successor's
+/// records, so it can wrongly report a sequence gap or an `expected_offset` mismatch. A wrong error of these kinds must
+/// not reach the client, because clients do not retry after them.
 #[derive(Debug)]
 pub(super) struct LeaderCheck {
     pub(super) broker: Broker,
@@ -45,7 +45,9 @@ pub(super) struct LeaderCheck {
 }
 
 impl LeaderCheck {
-    /// Returns the results unchanged, or an earlier attempt's result, or a retryable error if the leader has changed.
+    /// Double-checks a sequence gap or a failed `expected_offset` condition against the current metadata. If the
+    /// condition failed because an earlier attempt wrote the records, returns that attempt's result. If the rejection
+    /// may have come from a replaced leader, returns a retryable error. Otherwise returns `results` unchanged.
     async fn verify(self, results: PartitionResults, deadline: Instant) -> Result<PartitionResults, Error> {
         let [(partition, Err(error))] = &results[..] else { return Ok(results) };
         let is_ahead_of_log = match error {

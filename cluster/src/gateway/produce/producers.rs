@@ -11,7 +11,8 @@ use tidegate_model::security::{AccessError, Operation, QuotaKind, Resource};
 use crate::gateway::Gateway;
 use crate::idempotence::ProducerIdentity;
 
-/// A producer name that is registered (bound) to a producer id. The id is omitted, because only the owner may know it.
+/// A producer name that is registered (bound) to a producer id. This struct does not include the id, because only the
+/// user that registered the name may know the id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoundName {
     /// The user that registered the producer name; [`Principal::ANONYMOUS`] if authentication is off.
@@ -32,7 +33,7 @@ impl Gateway {
     /// Assigns a new producer id that is not registered under a producer name.
     ///
     /// # Errors
-    /// [`AccessError::QuotaExceeded`] after too many ids; [`Error::Quorum`].
+    /// [`AccessError::QuotaExceeded`] if the caller has requested too many producer ids; [`Error::Quorum`].
     pub async fn init_producer(&self) -> Result<ProducerIdentity, Error> {
         self.admit_producer()?;
         Ok(ProducerIdentity { producer_id: self.broker.producer_ids().assign().await?, epoch: 0 })

@@ -31,8 +31,8 @@ pub struct PartitionResult {
     pub partition: PartitionIndex,
     /// The result of the append, with its offsets; `None` with [`Acks::None`](crate::Acks::None).
     pub receipt: Option<AppendReceipt>,
-    /// If an earlier request wrote the records: their timestamps in milliseconds, by offset. Records that no longer
-    /// exist are missing.
+    /// The stored timestamps of the records, in milliseconds, by offset. Filled in only if the request is a retry and
+    /// an earlier attempt wrote the records. Records that no longer exist have no entry.
     pub timestamps: BTreeMap<u64, i64>,
 }
 

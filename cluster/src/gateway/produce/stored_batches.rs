@@ -111,7 +111,8 @@ impl Produce<'_> {
     }
 
     /// Validates the producer ids in client-encoded batches. An id must have been assigned by `POST /v1/producers`. A
-    /// request that uses one may contain only one batch, because several batches could be partly written.
+    /// request that uses a producer id must contain exactly one batch, because with several batches, some could be
+    /// written and others not.
     pub(super) fn check_batch_producers(&self) -> Result<(), Error> {
         match self.batches.sequences.iter().find(|(producer, _)| !producer.is_idempotency_key()) {
             None => Ok(()),

@@ -67,7 +67,8 @@ pub enum RecordRule {
     KeyRequired,
     /// The timestamp is further from the current time than the topic allows.
     TimestampOutOfRange,
-    /// No topic accepts the timestamp: it is negative, or larger than a number in JSON can be.
+    /// The timestamp is invalid under any topic config: it is negative, or too large to be represented exactly as a
+    /// JSON number.
     TimestampInvalid,
     /// The request takes the timestamp from a field of the JSON value, and that field is not a valid time.
     InvalidTimestamp,
@@ -185,7 +186,8 @@ pub(super) struct TopicRules<'l> {
 }
 
 impl<'l> TopicRules<'l> {
-    /// While the node is unsure of the time, a timestamp is accepted if it is valid at any time within `bounds`.
+    /// Derives the rules from a topic's config. `bounds` is the range in which the current time lies, for a node that
+    /// is unsure of its clock. A record's timestamp is accepted if it would be valid at any time in that range.
     pub(super) fn new(config: &TopicConfig, limits: &'l Limits, now: Timestamp, bounds: TimeBounds) -> Self {
         let replaces_timestamps = config.timestamp_type == TimestampType::LogAppendTime;
         // A timestamp is never negative, and never larger than a number in JSON can be.

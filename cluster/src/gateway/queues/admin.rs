@@ -70,9 +70,10 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Switches a queue to the caller's credential for webhooks and dead letters, if the queue's current credential is
-    /// no longer valid or has been rotated. Both credentials must belong to the same user. The request must repeat the
-    /// queue's push settings and dead-letter topic.
+    /// Replaces the credential that a queue uses for webhooks and dead letters with the caller's credential. This
+    /// happens only if the old credential is no longer valid, or the caller's token is its successor in a token
+    /// rotation. Both credentials must belong to the same user, and the request must specify the queue's current push
+    /// settings and dead-letter topic.
     async fn renew_credential(&self, queue: &QueueDefinition, change: &QueueChange) -> Option<ChangedQueue> {
         let settings = &queue.settings;
         let requested = change.of_new(&queue.name).ok()?;
@@ -93,7 +94,7 @@ impl Gateway {
     }
 
     /// Whether the caller's token can replace the token that the queue runs with, as in a token rotation. The caller's
-    /// token must be newer, have the same scope and parent token, and expire no sooner.
+    /// token must be newer, have the same scope and parent token, and expire later or never.
     fn has_next_token(&self, queue: &QueueDefinition) -> bool {
         let accounts = self.accounts();
         let old = queue.runs_as.as_ref().and_then(|it| accounts.token(it.credential.token?));
@@ -104,9 +105,10 @@ impl Gateway {
         })
     }
 
-    /// Checks for `alter_configs` on a new queue's name, which is required in two cases. The first is a queue that
-    /// pushes records to a webhook. The second is a caller with a scoped (restricted) token, because the queue would
-    /// outlive the token and delay retention.
+    /// Checks that the caller has the `alter_configs` permission on a new queue's name, if that permission is required.
+    /// It is required if the queue pushes records to a webhook. It is also required if the caller has a scoped
+    /// (restricted) token, because the queue would outlive the token and keep retention from deleting its unfinished
+    /// records.
     fn authorize_creation(&self, name: &GroupId, settings: &QueueSettings) -> Result<(), Error> {
         if settings.push.is_some() || self.has_scope() {
             self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
@@ -275,7 +277,8 @@ impl Gateway {
         Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
     }
 
-    /// Rejects an attempt to set up a webhook with a short-lived sign-in token. A thief could otherwise keep receiving
+    /// Rejects an attempt to set up a webhook with a short-lived sign-in token. The queue would push under the API key
+    /// or password with which that token was obtained. Someone who has stolen the token could therefore keep receiving
     /// records after the token is revoked.
     ///
     /// Administrators are exempt, because they could create an API key anyway. Users of an external identity provider
@@ -286,8 +289,8 @@ impl Gateway {
         if sign_in.is_some_and(|it| it.parent.is_some() || it.password.is_some())
             && !self.may(Operation::Alter, Resource::CLUSTER)
         {
-            let detail = "a queue stops pushing when the credential that configured the push expires; use an API key \
-                          or a password instead of a sign-in token";
+            let detail = "a sign-in token cannot configure a push, because the push would continue after the token \
+                          was revoked; use an API key or a password instead";
             return Err(AccessError::forbidden(detail).into());
         }
         Ok(())

@@ -151,8 +151,9 @@ impl Gateway {
         }
     }
 
-    /// Pauses a push queue because its endpoint has reported that it is gone. Does nothing if the queue has been given
-    /// another endpoint meanwhile. Must be called on the node's own gateway.
+    /// Pauses a push queue because its webhook endpoint has responded that the endpoint no longer exists.
+    ///
+    /// Does nothing if the queue's push settings have changed meanwhile. Must be called on the node's own gateway.
     ///
     /// # Errors
     /// As [`Gateway::alter_queue`].

@@ -139,8 +139,9 @@ impl Gateway {
         round
     }
 
-    /// Returns a queue's dead-letter topic after checking the permissions of the user that the queue runs as. The node
-    /// then writes the dead letters under its own identity, so that deduplication still works if that user changes.
+    /// Returns a queue's dead-letter topic, after checking that the user that the queue runs as may read the queue's
+    /// topics and write to the dead-letter topic. The node then writes the dead letters under its own identity, so that
+    /// retried writes are still deduplicated if the queue is switched to a different user.
     fn dead_letter_topic(&self, queue: &QueueDefinition, name: &TopicName) -> Result<Arc<Topic>, Error> {
         let runner = self.acting_for(queue);
         runner.authorize_reading(queue.settings.topics.iter().map(TopicName::as_str))?;

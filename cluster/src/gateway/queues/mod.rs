@@ -37,7 +37,8 @@ use tidegate_types::{GroupId, TopicName};
 
 use super::Gateway;
 
-/// A bit that is set in every derived hash, so that no hash is 0.
+/// A bit that is set in the hashes that queues compute, such as those of record keys and receipts, so that no such hash
+/// is 0.
 const HASH_KIND: i64 = 1 << 62;
 /// The fixed key with which record keys and record ids are hashed. It is the same in all clusters, so that the hashes
 /// stay valid after a restore.

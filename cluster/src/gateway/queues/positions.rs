@@ -189,8 +189,8 @@ impl Gateway {
             .collect())
     }
 
-    /// Validates the positions of a seek against the logs. Offsets below the log start are dropped, because the queue
-    /// would otherwise count their records as lost.
+    /// Validates the positions of a seek against the logs. An offset below the log start is moved up to the log start,
+    /// because the queue would otherwise count the already deleted records as lost.
     async fn checked_positions(
         &self,
         queue: &QueueDefinition,

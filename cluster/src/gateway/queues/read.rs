@@ -225,8 +225,9 @@ fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<std::ops::Range<O
     Ok(readable.start..end_since(log, source, readable.end)?.unwrap_or(readable.end))
 }
 
-/// Detects that records which the queue has scanned were lost in a log truncation. Returns the truncation offset if it
-/// is below `reached`, and `None` otherwise.
+/// Checks whether a log truncation has removed records that the queue has already scanned. `reached` is the offset up
+/// to which the queue has scanned. Returns the offset at which the log was truncated if that offset is below `reached`,
+/// and `None` otherwise.
 pub(super) fn end_since(log: &LogHandle, source: &SourceRef, reached: Offset) -> Result<Option<Offset>, Error> {
     let now = log.position(reached);
     let end = log.resume_at(LogPosition { epoch: source.epoch, ..now });

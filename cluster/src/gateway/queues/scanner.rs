@@ -50,12 +50,13 @@ const LONG_QUOTA_WAIT: Duration = Duration::from_secs(10);
 
 struct Scanner<'s> {
     node: &'s Gateway,
-    /// The queue's owner, whose per-user limits the scan counts against.
+    /// A gateway that acts as the queue's owner, so that the scan counts against that user's limits.
     owner: Gateway,
     queue: &'s QueueDefinition,
     filter: Option<Arc<Expression>>,
     logs: BTreeMap<SourceIndex, OpenLog>,
-    /// Tracks which logs have changed. The lock is never contended; it only lets concurrent reads share the scanner.
+    /// Tracks which logs have changed. The mutex is never contended. It exists only so that concurrent partition reads
+    /// can share a reference to the scanner.
     changes: Mutex<LogChanges>,
     /// The partitions that could not be read, each with its error and the time of the next attempt.
     failed: BTreeMap<SourceIndex, (String, Instant)>,
@@ -201,8 +202,9 @@ impl Scanner<'_> {
         }
     }
 
-    /// Updates `plan`, the offsets to read in each partition, with the coordinator's latest instructions (`next`). The
-    /// partitions in `next` are checked in the scanner's next pass.
+    /// Updates `plan`, which lists the offsets to read in each partition, with `next`, the latest update from the
+    /// queue's coordinator. The scanner's next pass checks the partitions listed in `next`. Returns `None` if `next` is
+    /// a partial update that names a partition missing from `plan`.
     fn merge(&mut self, mut plan: ScanPlan, next: ScanPlan) -> Option<ScanPlan> {
         if !next.is_partial {
             self.next_full_check = Instant::now();

@@ -73,7 +73,8 @@ impl Gateway {
         self.change_queue(name, without).await.map(drop)
     }
 
-    /// Applies newly set group configs to the queue with the same name, if it exists.
+    /// Copies a share group's lease duration and delivery limit to the queue that has the group's name, if that queue
+    /// exists. `set` names the group configs that have just been set, and only those are copied.
     pub(in crate::gateway) async fn follow_group_config(&self, name: &GroupId, set: &[String]) -> Result<(), Error> {
         let image = self.metadata().image;
         let config = image.share_config(name);

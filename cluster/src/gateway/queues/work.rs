@@ -109,7 +109,8 @@ pub struct RecordAck<R = String> {
     pub error: Option<String>,
 }
 
-/// A record delivered to a worker, which holds it exclusively until the worker acknowledges it or the lease expires.
+/// A record delivered to a worker. The worker holds the record exclusively until it acknowledges the record or the
+/// lease expires.
 #[derive(Debug, Clone)]
 pub struct Job {
     pub record: QueueRecord,
@@ -187,7 +188,8 @@ impl Gateway {
         }
     }
 
-    /// Returns a guard that releases the received records if their response is not sent.
+    /// Returns a guard that gives the leased records back to the queue if the response that contains them is never sent
+    /// to the worker.
     pub fn unsent(&self, received: &Received, request: &ReceiveRequest) -> Unsent<'_> {
         let receipts = received.jobs.iter().map(|job| job.delivery.receipt).collect();
         Unsent { gateway: self, queue: Arc::clone(&received.queue), receipts, ack_type: request.release_type() }

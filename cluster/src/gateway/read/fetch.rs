@@ -142,12 +142,14 @@ impl Gateway {
         self.authorize_reading(name).and(fetched)
     }
 
-    /// Reads stored batches of several partitions, with one wait for all of them. Returns one
-    /// entry for each partition: first those that were read, then the others without batches. No partition may be given
-    /// twice.
+    /// Reads stored batches from several partitions, waiting once for data in any of them.
+    ///
+    /// Returns one entry per partition: first the partitions that were read, then an entry without batches for each
+    /// remaining partition. `from` must not list a partition twice.
     ///
     /// # Errors
-    /// As [`Gateway::subscribe`], with the partition, and [`Error::Overloaded`].
+    /// The errors of [`Gateway::subscribe`], and [`Error::Overloaded`]. The [`FetchError`] also has a field for the
+    /// partition that failed.
     pub async fn fetch_partitions(
         &self,
         from: Vec<(TopicPartition, StartPosition)>,

@@ -20,12 +20,15 @@ use crate::subscription::OffsetQuery;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LeaderError {
     /// The client sent an older leader epoch than the partition's current one.
-    #[error("the partition has a later leader epoch than the request; refresh the metadata and retry")]
+    #[error(
+        "the request's leader epoch is older than the partition's current leader epoch; refresh the metadata and retry"
+    )]
     OldEpoch,
     /// The client sent a leader epoch that this node has not learned of yet.
     #[error("this node does not know the request's leader epoch yet; retry shortly")]
     UnknownEpoch,
-    /// This new leader does not know its high watermark yet, and the result depends on it.
+    /// This node has just become the leader and does not know the high watermark yet, which it needs to answer the
+    /// request.
     #[error("the new leader does not know its high watermark yet, because too few replicas are available; retry later")]
     UnknownEnd,
     /// The topic is deleted, or this node does not know it yet.
@@ -45,7 +48,7 @@ pub struct EpochOffset {
     pub offset: Offset,
     /// The offset's leader epoch; `None` if the log does not know it.
     pub epoch: Option<LeaderEpoch>,
-    /// The timestamp of its record, after a search by time.
+    /// The timestamp of the record at this offset, if the offset was found by a timestamp search.
     pub timestamp: Option<Timestamp>,
 }
 
@@ -72,7 +75,8 @@ impl Gateway {
         self.open_led(&*self.topic(topic)?, partition, epoch, |_| ())
     }
 
-    /// Opens a partition that this node leads. `watch` is called before the offsets are read, so it misses no change.
+    /// Opens a partition that this node leads. The `watch` callback runs before the partition's offsets are read, so
+    /// that a watcher that it registers sees every later change to them.
     pub(super) fn open_led(
         &self,
         topic: &Topic,

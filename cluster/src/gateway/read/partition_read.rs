@@ -37,7 +37,8 @@ pub enum ReadContent {
     Nothing,
     /// The file ranges of the batches to return. Each batch has a record or a transaction marker for the reader.
     Batches(FileRanges),
-    /// The rest of the log has nothing for the reader. This empty batch advances the reader's position to the end.
+    /// There are no records to return between the fetch offset and the end of the readable log. This empty batch is
+    /// sent instead, so that the consumer's position advances to that end.
     End(Box<SequencedBatch>),
 }
 

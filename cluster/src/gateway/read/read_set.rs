@@ -32,11 +32,11 @@ use crate::subscription::{FetchLimits, LogChanges};
 
 /// The memory charged for each partition and each topic in a fetch session. A topic's name is charged in addition.
 const ENTRY_BYTES: usize = 768;
-/// How many partitions stay allocated after they are removed from a fetch session, because clients often add them
-/// again.
+/// A fetch session keeps the entries of removed partitions, because clients often add them again. They are freed once
+/// the number of entries exceeds twice the number of partitions being fetched, plus this margin.
 const REMOVED_KEPT: usize = 1_024;
-/// One response may use about a sixteenth of the open-file limit for all responses, so that a few slow readers cannot
-/// exhaust it.
+/// All fetch responses share one limit on open files. That limit divided by this number is roughly what a single
+/// response may use, so that a few slow readers cannot exhaust the limit.
 const FILES_DIVISOR: usize = 16;
 /// Added to a fetch's maximum wait. Clients round their remaining time down, so the wait would otherwise end just
 /// before their own deadline.
@@ -125,8 +125,8 @@ struct FetchRound<'g> {
     leader_check: LeaderCheck,
 }
 
-/// The state of the check that this node is still the leader. The check runs before a fetch beyond the log end is
-/// reported as out of range.
+/// Whether this node has confirmed that it is still the leader. It must do so before it reports a fetch offset beyond
+/// the end of its log as out of range.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LeaderCheck {
     Unchecked,
@@ -136,8 +136,10 @@ enum LeaderCheck {
 }
 
 impl ReadSet {
-    /// Starts a fetch request. An incremental fetch `continues` the previous one. A full fetch must list all its
-    /// partitions, and gets a result for each.
+    /// Starts a fetch request.
+    ///
+    /// `continues` is true for an incremental fetch, which keeps the partitions of the previous request. It is false
+    /// for a full fetch, which must list all its partitions and gets a result for each.
     ///
     /// # Errors
     /// As [`ReadSet::set`].
@@ -391,8 +393,9 @@ impl ReadSet {
 }
 
 impl FetchRound<'_> {
-    /// Reads as much of a partition as fits into the fetch response. `had_room` is set when this fetch reads the
-    /// partition again and already gave it space in the response. The partition keeps that space.
+    /// Reads as much of a partition as fits into the fetch response. `had_room` is true if the same fetch has read this
+    /// partition before and gave it space in the response. The partition is then read even if the response has since
+    /// been marked as full.
     async fn read(
         &mut self,
         led: &LedPartition,

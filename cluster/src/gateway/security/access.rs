@@ -287,8 +287,8 @@ impl Gateway {
         self.caller.refusal.lock().insert(refusal).clone().into()
     }
 
-    /// Returns and clears the latest permission denial. Protocols that report errors per item use the denial for the
-    /// audit event.
+    /// Returns and clears the caller's latest permission denial. A protocol whose responses have a separate error for
+    /// each item in the request calls this to obtain the denial for the request's audit event.
     pub fn take_refusal(&self) -> Option<Error> {
         if self.is_trusted() { None } else { self.caller.refusal.lock().take().map(Error::from) }
     }
@@ -301,8 +301,9 @@ impl Gateway {
         topics.into_iter().try_for_each(|topic| self.authorize(Operation::Read, Resource::topic(topic)))
     }
 
-    /// Checks the permission to read a group and a member's topics. The error does not name the topics, because the
-    /// caller did not supply their names.
+    /// Checks that the caller may read a consumer group, and may read `topics`, the topics of one of its members.
+    ///
+    /// The error does not say which topic was denied, because the topic names did not come from the caller's request.
     ///
     /// # Errors
     /// As [`Gateway::authorize`].

@@ -84,8 +84,9 @@ impl NewToken {
         }
     }
 
-    /// Builds a token that has no more permissions than `origin` and expires no later. The caller has checked the
-    /// scope.
+    /// Builds a token on behalf of `origin`, the identity that requests it. The token expires no later than `origin`.
+    /// Before the call, check that the requested scope lies within the scope of `origin`, so that the token gets no
+    /// more permissions than `origin` has.
     fn minted_by(self, origin: &Identity, secret: &TokenSecret, now: Timestamp) -> Token {
         let own = Self { scope: self.scope.or_else(|| origin.scope.clone()), ..self }.key(
             origin.principal.clone(),
@@ -208,8 +209,10 @@ impl Gateway {
         Ok(TokenSecret::new(self.now(), random()?))
     }
 
-    /// Registers `secret` as an API key of [`Principal::ADMIN`], and creates that user if it is missing. With
-    /// `is_first`, nothing is changed if the user exists. Returns whether `secret` is now a valid key.
+    /// Registers `secret` as an API key of [`Principal::ADMIN`], and creates that user if it is missing.
+    ///
+    /// If `is_first` is true and the user already exists, nothing is changed. Returns whether `secret` is now a valid
+    /// key.
     ///
     /// # Errors
     /// [`AccessError`], [`Error::ClusterChangeRefused`] if the cluster version is too low, or a quorum error.
@@ -289,8 +292,9 @@ impl Gateway {
     /// Creates a ticket (a credential passed in a URL) that authenticates any number of requests to `path`. It expires
     /// no later than the caller's credential.
     ///
-    /// `presented` is the secret of the caller's token. If that token lacks `can_mint`, its existing ticket for `path`
-    /// is reused. Such a token is allowed only a few tickets, and without reuse, page reloads would use them up.
+    /// `presented` is the secret of the caller's token. If that token may not create other tokens (`can_mint` is false)
+    /// and already has a ticket for `path`, the existing ticket is returned. Such a token is allowed only a few
+    /// tickets, and a web page that requests one on every reload would otherwise use them up.
     ///
     /// # Errors
     /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential that never expires.

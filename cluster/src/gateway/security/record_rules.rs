@@ -52,9 +52,10 @@ impl Gateway {
         .into())
     }
 
-    /// Qualifies an idempotency key or producer name with the scope (the restrictions) of the caller's token. A browser
-    /// with a scoped token then cannot detect or collide with its backend's keys. A renewed token with the same scope
-    /// gets the same result.
+    /// Appends the scope (the restrictions) of the caller's token, if any, to an idempotency key or producer name, so
+    /// that each scope has its own namespace. For example, a browser with a scoped token cannot detect or collide with
+    /// the keys of a backend service that runs as the same user. A renewed token with the same scope stays in the same
+    /// namespace.
     pub(in crate::gateway) fn own_key(&self, key: &str) -> String {
         match &self.identity().scope {
             Some(scope) => format!("{key}\0{}", String::from_utf8_lossy(&json(scope))),

@@ -41,8 +41,8 @@ pub struct PartitionStats {
 }
 
 impl Gateway {
-    /// Every topic with an open partition or with readers on this node, the oldest first: new topics do not change the
-    /// order of the others.
+    /// Returns statistics for every topic that has an open partition or readers on this node. The oldest topic comes
+    /// first, so that creating a topic does not change the positions of the others.
     pub fn topic_stats(&self) -> Vec<TopicStats> {
         let mut topics = self.broker.partitions().map_topics(|topic, counts, mut partitions| {
             partitions.sort_unstable_by_key(|partition| partition.id().partition);

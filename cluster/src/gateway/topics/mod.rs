@@ -76,7 +76,8 @@ impl Gateway {
         ))
     }
 
-    /// As [`Gateway::create_topic_on`]. If the topic's id from a backup is given, this also starts its restore.
+    /// Creates a topic like [`Gateway::create_topic_on`]. If `saved_id`, the id that the topic has in a backup, is
+    /// given, this also starts restoring the topic.
     pub(super) async fn create(
         &self,
         new: NewTopic,
@@ -266,8 +267,9 @@ impl Gateway {
         reported.chain([(config.node_id, config.limits.partitions)]).collect()
     }
 
-    /// Checks and reserves the nodes' capacity for the new replicas of a topic that `owner` owns. Keep the result until
-    /// the metadata lists the replicas.
+    /// Checks that the nodes have capacity for a topic's new replicas, and reserves that capacity. `owner` is the user
+    /// who owns the topic. The returned guard holds the reservation, so keep it until the replicas appear in the
+    /// cluster metadata.
     pub(super) fn plan_replicas(
         &self,
         assignments: &[Vec<NodeId>],

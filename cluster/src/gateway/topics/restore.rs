@@ -27,8 +27,9 @@ const EPOCHS_MAX: usize = 64;
 /// The maximum number of holes (offset ranges missing from a backup) recorded for a topic.
 const HOLES_MAX: usize = 40_000;
 
-/// How many entries (earlier logs or leader epochs) each partition may keep in a topic's restore history: between 1 and
-/// `most`. Topics with many partitions keep fewer, so that the history stays small.
+/// How many entries each partition may keep in the history that a topic carries across restores. An entry is an earlier
+/// incarnation of the log, or a leader epoch. The result is between 1 and `most`, and is lower for topics with many
+/// partitions, so that the history stays small.
 fn per_partition(topic: &Topic, most: usize) -> usize {
     (PARTITIONS_PER_TOPIC_MAX as usize / topic.partitions.len().max(1)).clamp(1, most)
 }
@@ -94,8 +95,8 @@ impl Gateway {
         self.alter_history(&topic, HistoryChange::BeginRestore { saved_id }).await
     }
 
-    /// Finishes a restore and opens the topic to clients. Does nothing if no restore is in progress. Requires `delete`
-    /// if another user owns the topic.
+    /// Finishes a restore and opens the topic to clients. Does nothing if no restore is in progress. If another user
+    /// owns the topic, the caller also needs the `delete` permission on it.
     ///
     /// `saved` is the topic's history from the backup. That history keeps readers' old positions valid, up to the
     /// restored end offsets.

@@ -105,8 +105,10 @@ impl Gateway {
         self.ask_here(&client.name, end, Some(connection)).await
     }
 
-    /// Returns a verification guard (KIP-890) for each of these partitions, which this node must lead. Partitions that
-    /// have no guard yet are verified with the coordinator.
+    /// Returns a verification guard (KIP-890) for each of these partitions, which this node must lead.
+    ///
+    /// For partitions whose guard is not valid yet, first asks the transaction coordinator to confirm that they belong
+    /// to the client's open transaction.
     ///
     /// # Errors
     /// A missing permission on the transactional id, or the coordinator's error.
@@ -133,9 +135,10 @@ impl Gateway {
         Ok(guards)
     }
 
-    /// Asks the coordinator to ensure that the open transaction includes the given partitions. The partitions are added
-    /// automatically for a client that bumps its producer epoch with each transaction (KIP-890). Other clients must
-    /// have added them explicitly, because a delayed batch could otherwise start a new transaction.
+    /// Asks the coordinator to ensure that the open transaction includes the given partitions. If the client bumps its
+    /// producer epoch with each transaction (KIP-890), the coordinator adds the partitions. For other clients, the
+    /// coordinator only verifies that the client has already added them. Such a client uses the same epoch for
+    /// consecutive transactions, so a delayed batch from a finished transaction could otherwise start a new one.
     pub(in crate::gateway) async fn verify_with_coordinator(
         &self,
         client: &KafkaProducer,

@@ -314,7 +314,8 @@ impl Gateway {
     }
 
     /// Aborts a transaction after one of its write requests failed, and returns whether the coordinator recorded the
-    /// abort. Even if it did not, the transaction cannot commit, because that request stays unfinished.
+    /// abort. Even if the abort was not recorded, the transaction cannot commit, because the coordinator still regards
+    /// the failed write request as unfinished.
     async fn fail(&self, at: &PartitionRef, id: TransactionId, failure: &WriteFailure) -> bool {
         self.ask(at, Call::FailStep { id, is_settled: failure.is_settled }).await.is_ok()
     }
@@ -335,7 +336,8 @@ impl Gateway {
         }
     }
 
-    /// Checks the transactional id, and returns the validated timeout.
+    /// Checks that the caller may use the transactional id in `options`, if there is one. Then validates and returns
+    /// the transaction's timeout.
     fn check_options(&self, options: &TransactionOptions, default: Duration) -> Result<Duration, Error> {
         if let Some(name) = &options.name {
             self.authorize_name(&name.id)?;

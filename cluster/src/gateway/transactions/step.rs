@@ -83,9 +83,10 @@ pub(super) struct PreparedStep {
 }
 
 impl PreparedStep {
-    /// Whether a retry of this group member's consume-and-produce request would write its records twice. That is the
-    /// case if the request advances no group offset, acknowledges no queue record, and sets no `expected_offset`. Any
-    /// of those would make the retry fail.
+    /// Whether a retry of this request could not be detected, and would write its records twice. This is true for a
+    /// group member's consume-and-produce request that writes records but advances no group offset, acknowledges no
+    /// queue record, and sets no `expected_offset`. If the request did any of these three things, a retry would fail
+    /// instead of writing duplicates.
     pub(super) fn has_unguarded_results(&self) -> bool {
         self.offsets.as_ref().is_some_and(PreparedOffsets::has_equal_cursors)
             && self.receipts.is_none()
@@ -119,11 +120,12 @@ impl TransactionStep {
         self.content.field(field);
     }
 
-    /// Adds the records of a produce request. Of its options, only `partition`, `expected_offset` and `request_bytes`
-    /// may be set.
+    /// Adds the records of a produce request to this transaction request. Among the options in `produce`, only
+    /// `partition`, `expected_offset` and `request_bytes` may be set.
     ///
     /// # Errors
-    /// Validation errors, as [`Produce::submit`] returns them. The limit on records applies to all parts together.
+    /// Validation errors, as [`Produce::submit`] returns them. The limit on the number of records applies to the total
+    /// of all produce requests added so far.
     pub fn add_part(&mut self, produce: Produce<'_>) -> Result<(), ProduceError> {
         let mut part = produce.into_checked()?;
         if part.expected_offset.is_some()

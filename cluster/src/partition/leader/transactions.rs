@@ -38,9 +38,10 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Rejects an append if an earlier transaction wrote records with the same sequence numbers, at `offset`. This happens
-/// when a client reuses sequences after a lost response. Acknowledging the append as a duplicate would let the client
-/// commit without its new records.
+/// Checks a transactional append that looks like a duplicate of the records at `offset`, and rejects it unless those
+/// records belong to the producer's open transaction. They can belong to an earlier transaction if the client reuses
+/// sequence numbers after a lost response. Acknowledging the append as a duplicate would then let the client commit
+/// without its new records.
 pub(super) fn check_duplicate(append: &Append, offset: Offset, state: &PlannedState<'_>) -> Result<(), Error> {
     let Some((guard, &(producer, _))) = append.guard.as_ref().zip(append.sequences.first()) else { return Ok(()) };
     if state.open(producer.id).is_some_and(|open| open.first_offset <= offset) {

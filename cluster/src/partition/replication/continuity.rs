@@ -12,19 +12,21 @@ use tidegate_model::metadata::history::Tombstone;
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-/// Tracks whether a follower of a compacted log may have missed a tombstone, because the leader removed it before the
-/// follower copied it. After a restart, the follower cannot rule this out.
+/// Tracks whether a follower of a compacted log may have missed a tombstone. A follower misses a tombstone if
+/// compaction on the leader removes it before the follower has copied it. This state is kept only in memory, so a
+/// restarted follower starts by assuming that it may have missed one.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
     sure_until: Option<Instant>,
-    /// The period in which this replica cannot miss a tombstone, because other replicas keep tombstones for it while
-    /// its node stays online. The value is the index of the metadata entry that put the node online.
+    /// Identifies the uninterrupted online period of this node in which the replica was last known not to have missed a
+    /// tombstone. It cannot miss one as long as that period lasts, because the other replicas keep the tombstones that
+    /// an online replica still needs. The value is the index of the metadata entry that put the node online.
     sure_while: Option<u64>,
     /// The leader epoch in which this replica started copying the log from scratch, if it has not caught up yet. The
     /// replica must catch up in that epoch, because another leader may have compacted further.
     copying_in: Option<LeaderEpoch>,
-    /// The last tombstone that had been removed while this replica was still empty. The replica does not need that
-    /// tombstone, having never received the deleted value.
+    /// The last tombstone that compaction on any replica had already removed at a time when this replica's log was
+    /// empty. Missing that tombstone is harmless, because this replica never received the value that it deleted.
     pub(super) copied_after: Option<Tombstone>,
 }
 
@@ -61,8 +63,9 @@ impl Continuity {
     }
 }
 
-/// Whether compaction has removed records from the fetched batches that follow `log_end`. Only batches below the
-/// leader's high watermark are checked, so the result is always false for an in-sync replica.
+/// Whether the fetched batches, which should continue this replica's log at `log_end`, skip any offsets because
+/// compaction has removed records. Only batches below the leader's high watermark are checked. An in-sync replica
+/// already has those, so for it the result is always false.
 pub(super) fn lacks_records<'b>(
     headers: impl IntoIterator<Item = &'b BatchHeader>,
     log_end: Offset,

@@ -56,18 +56,27 @@ const TRIM_WAIT: Duration = Duration::from_secs(60);
 enum FollowError {
     #[error(transparent)]
     Call(#[from] Interrupted),
-    #[error("cannot replicate from the node: it does not lead in this leader epoch, or sent no usable response")]
+    #[error(
+        "cannot replicate: the node that this replica follows is not the partition's leader in the current leader \
+         epoch, or sent no usable response"
+    )]
     NotLeading,
     #[error("a batch from the leader is damaged: {0}")]
     Batch(#[from] BatchError),
-    #[error("a batch from the leader is damaged: it claims leader epoch {0}, which had not begun at its offset")]
+    #[error(
+        "a batch from the leader is damaged: it claims leader epoch {0}, but that epoch had not begun at the batch's \
+         offset"
+    )]
     Epoch(i32),
     #[error(
-        "cannot replicate: the leader lacks the acknowledged records from offset {from} up to {high_watermark}, \
-         which this replica keeps to avoid losing them"
+        "cannot replicate: the leader lacks the acknowledged records from offset {from} up to {high_watermark}; this \
+         replica does not truncate its log to match the leader's, because those records would be lost"
     )]
     Diverged { from: Offset, high_watermark: Offset },
-    #[error("an automatic repair has removed records from the end of the log since the fetch was sent")]
+    #[error(
+        "the replica fetch was abandoned, because an automatic repair removed records from the end of this replica's \
+         log after the fetch was sent"
+    )]
     Shortened,
     #[error(transparent)]
     Log(#[from] Error),
@@ -84,8 +93,9 @@ impl Partition {
         self.follow(&assignment);
     }
 
-    /// Announces the new leader to a replica that was reassigned away from this node, so that the replica can hand over
-    /// its leadership. The replica does not start following that leader.
+    /// Tells this node's replica who the new leader is, after a reassignment has removed the replica from the
+    /// partition. If the replica was the leader, it can then hand over its leadership. It does not start following the
+    /// new leader.
     pub(crate) async fn retire(&self, last: Assignment) {
         // A partition that was closed needs no role.
         let _ = self.mailbox.send(Message::Assign(last)).await;
@@ -148,8 +158,9 @@ struct Follower {
     epoch: LeaderEpoch,
     added_by: Option<u64>,
     link: Link,
-    /// Whether the log may have skipped batches since the leader's producer state was last copied. The flag is set
-    /// before the log changes, so that it is still set if an error follows.
+    /// Whether the producer state must be copied from the leader again, because this replica may have skipped batches
+    /// that the leader has deleted or compacted. The flag is set before the local log is changed, so that an error
+    /// during the change cannot leave it unset.
     lacks_producers: AtomicBool,
 }
 

@@ -40,8 +40,9 @@ impl HandOver {
     /// Returns the replica's next assignment as leader or follower once it may take effect. Returns `None` while the
     /// followers are still copying the old leader's log.
     ///
-    /// `is_fenced` ends that delay early. On a follower, `is_fenced(Some(leader))` says whether the old leader is
-    /// fenced. On the leader, `is_fenced(None)` says whether its followers can no longer acknowledge appends.
+    /// The delay ends early if the `is_fenced` callback returns true. A follower calls it with the old leader's id, to
+    /// ask whether that node is fenced. The old leader calls it with `None`, to ask whether its followers can no longer
+    /// acknowledge appends.
     pub(crate) fn take(
         &mut self,
         offsets: &PartitionOffsets,

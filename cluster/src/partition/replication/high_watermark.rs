@@ -103,7 +103,8 @@ impl PartitionOffsets {
         self.followers.is_none() && self.role.refusal().is_none()
     }
 
-    /// Whether this replica matches the log of `epoch`'s leader up to `end`.
+    /// Whether this replica is in leader epoch `epoch`, and is known to have the same records as that epoch's leader up
+    /// to the offset `end`.
     pub(crate) fn has_records(&self, epoch: LeaderEpoch, end: Offset) -> bool {
         self.role.epoch() == Some(epoch) && (self.is_matched || self.is_serving()) && self.log_end >= end
     }
@@ -123,7 +124,9 @@ impl PartitionOffsets {
 #[derive(Debug)]
 pub(crate) struct HighWatermark {
     durability: Durability,
-    /// The value of [`HighWatermark::counted_end`] when the durability was last set, unless the log is shorter now.
+    /// The value that [`HighWatermark::counted_end`] had just before the durability was last set, lowered to the log
+    /// end if the log has since shrunk. It keeps that offset from moving backwards when the durability changes to
+    /// `fsync`.
     counted_before: Offset,
     offsets: PartitionOffsets,
     followers: InSync,
@@ -255,14 +258,17 @@ impl HighWatermark {
     /// On a follower, raises the high watermark to the leader's, capped at the local log end. Call this only after
     /// truncating the records that the leader lacks.
     ///
-    /// Also marks the log as matching the leader's, once the follower has deleted its records below the leader's
-    /// `log_start`. Those records may differ from what the leader had.
+    /// Also marks the follower's log as matching the leader's log, but only once the follower has deleted its records
+    /// below the leader's `log_start`. The leader no longer has those offsets, so the follower's records there may
+    /// differ from what the leader had.
     pub(crate) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
         self.offsets.is_matched |= self.followers.log_start >= log_start.get();
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
     }
 
-    /// The end of this replica's records that are acknowledged, or that count towards an acknowledgement.
+    /// The offset below which this replica's records have been acknowledged, or may count towards an acknowledgement.
+    /// With `durability=replicated`, this is the log end. With `durability=fsync`, it is normally the end of the synced
+    /// records.
     pub(crate) fn counted_end(&self) -> Offset {
         match self.durability {
             Durability::Fsync => self.offsets.synced_end.max(self.offsets.high_watermark).max(self.counted_before),

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::continuity::Fetch;
 use crate::partition::Partition;
 
-/// A follower's latest leader epoch, both according to its records and according to its list of leader epochs. The list
-/// may be wrong about an epoch without records, because there is no batch to check that entry against.
+/// A follower's latest leader epoch, from two sources: its last record, and its log's list of leader epochs. If an
+/// epoch has no records, its entry in the list cannot be checked against a batch, and so may be wrong.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LastEpochs {
     /// The leader epoch of the last record.
@@ -44,9 +44,10 @@ impl Partition {
         image.topic(self.id.topic.as_str())?.partition(self.id.partition)?.election.unclean_epoch
     }
 
-    /// Whether this follower may have unacknowledged records that it cannot compare with the leader's, because the
-    /// leader has deleted those offsets. The follower must then also forget those records' idempotency keys and
-    /// sequences, or it would later acknowledge a retry of those records without writing them.
+    /// Whether this follower may have unacknowledged records that it cannot compare with the leader's log, because the
+    /// leader has deleted those offsets. When the follower discards such records, it must also discard their
+    /// idempotency keys and producer sequences. Otherwise, if it later became the leader, it would treat a retry of
+    /// those records as a duplicate, and acknowledge the retry without writing it.
     pub(super) fn has_unverifiable_records(&self, leaders_log_start: Offset) -> bool {
         let own = self.offsets();
         let verified_end = own.high_watermark.max(self.reader.log_start());

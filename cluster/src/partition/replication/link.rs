@@ -35,7 +35,8 @@ use crate::peer::replication::{
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
 /// The pause before a follower starts a new replication session after the previous one has failed.
 const SESSION_PAUSE: Duration = Duration::from_millis(50);
-/// A leader's flow-control window is at least the node's limit on unwritten bytes divided by this number.
+/// Sets the minimum flow-control window, which is how many fetched but unwritten bytes this node accepts from one
+/// leader. The minimum is this node's total limit on such bytes divided by this number.
 const WINDOWS_MAX: usize = 48;
 
 /// The error for a follower's request whose replication session ended before the leader responded.
@@ -99,7 +100,9 @@ struct Session<'s> {
 }
 
 impl Session<'_> {
-    /// How many more bytes the leader may send, when the memory for unwritten batches is divided among `leaders` nodes.
+    /// How many more bytes this session's leader may send, for each traffic class. The memory for batches that are
+    /// fetched but not yet written is divided among all the leader nodes that this node fetches from; `leaders` is
+    /// their number.
     fn credit(&self, leaders: usize) -> ByTraffic<Credit> {
         let window_min = self.unwritten.iter().map(Limit::size).sum::<usize>() / WINDOWS_MAX;
         std::array::from_fn(|traffic| {

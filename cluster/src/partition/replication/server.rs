@@ -82,9 +82,9 @@ impl Partition {
 
     /// Holds a follower's fetch until the leader has new records or offsets.
     ///
-    /// The wait also ends when the partition epoch changes from `reported_in`. This makes the follower report its
-    /// progress again, in case the leader ignored the report because it did not yet know that the follower is a
-    /// replica.
+    /// The wait also ends when the leader's partition epoch differs from `reported_in`, the partition epoch in which
+    /// the follower's progress report arrived. The follower then fetches again, which repeats its report. This matters
+    /// because the leader ignores a report from a node that it does not yet know to be a replica.
     async fn wait_for_news(
         &self,
         epoch: LeaderEpoch,

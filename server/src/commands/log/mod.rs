@@ -108,8 +108,8 @@ fn warn_if_locked(path: &Path, output: &Output) -> bool {
     is_locked
 }
 
-/// Whether a running node holds the lock of the data directory that `path` is or lies in. A missing lock file is not
-/// created.
+/// Whether a running node holds the lock of a data directory. `path` is the data directory or a path inside it. This
+/// check does not create the lock file if it is missing.
 fn is_locked(path: &Path) -> bool {
     let absolute = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     absolute.ancestors().take(3).any(|directory| {

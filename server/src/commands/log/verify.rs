@@ -12,8 +12,8 @@ use tidegate_transfer::terminal::output::{Output, table};
 
 use super::findings::{failure, finding_json, name, refuse_damage, sentence};
 
-/// Checks a data directory or one partition for damage. If a node is running, apparent damage is checked up to three
-/// times, because a write in progress can look like damage.
+/// Checks a data directory or one partition for damage. If a running node uses the directory, a check that finds damage
+/// is repeated, up to three attempts in total, because a write in progress can look like damage.
 pub(super) fn run(path: &Path, is_locked: bool, output: &Output) -> Result<(), Failure> {
     let mut again = |attempts: u32| {
         let goes_on = is_locked && attempts < 3;

@@ -83,7 +83,8 @@ impl Contents {
         }
     }
 
-    /// Simulates a failed sync. Later syncs do not write the pending changes, and the page cache may keep or drop them.
+    /// Simulates a failed sync. A random part of the unsynced changes reaches the disk, and later syncs do not write
+    /// the rest. The changes that were not written may or may not stay visible in the page cache.
     pub(super) fn fail_sync(&mut self, random: &mut SplitMix) {
         self.durable = self.after(FaultRates::draw(random), random);
         self.pending.clear();

@@ -50,7 +50,8 @@ struct State {
     tree: Tree,
     locked: Vec<PathBuf>,
     sync_count: u64,
-    /// The number of crashes that have stopped the machine.
+    /// The number of simulated machine crashes so far, which is used as the boot id. Killing only the process does not
+    /// count.
     boot: u64,
 }
 

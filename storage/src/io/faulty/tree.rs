@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::contents::FaultRates;
 use super::random::SplitMix;
 
-/// Entries by directory and name. A renamed directory keeps its content, since entries refer to its inode.
+/// The simulated directory entries, keyed by the inode of the parent directory and the entry's name. Because the key
+/// has no path, renaming a directory does not affect the entries inside it.
 pub(super) type Entries = BTreeMap<Entry, Node>;
 /// The inode of a directory, and a name in it.
 pub(super) type Entry = (u64, String);

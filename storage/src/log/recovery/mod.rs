@@ -141,8 +141,9 @@ pub(crate) fn empty(
     (log, report)
 }
 
-/// Restores a log's leader epoch list. Uses `read`, the epochs found by scanning the batches, or else `stored`, the
-/// epochs from `leader-epoch-checkpoint`. Cuts the list to the offset range `log`, and rewrites the file if it differs.
+/// Restores a log's leader epoch list. `read` holds the epochs found by scanning the batches, and `stored` holds the
+/// epochs from `leader-epoch-checkpoint`. `read` is used if it is given, and `stored` otherwise. The list is limited to
+/// the offset range `log`, and the file is rewritten if the result differs from `stored`.
 fn restore_epochs(
     io: &dyn Io,
     directory: &Path,

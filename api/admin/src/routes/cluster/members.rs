@@ -96,8 +96,8 @@ async fn drain_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> 
 
 /// Stop draining a node
 ///
-/// The node can be elected leader again. It regains the leadership of its partitions after 15 seconds, unless
-/// `auto.leader.rebalance.enable` is false.
+/// The node can be elected leader again. After 15 seconds, it again becomes the leader of the partitions for which it
+/// is the preferred leader, unless `auto.leader.rebalance.enable` is false.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/undrain", operation_id = "undrainNode", tag = "cluster", params(NodePath),
     responses(

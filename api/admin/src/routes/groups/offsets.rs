@@ -192,8 +192,8 @@ async fn reset_offsets(
 /// Commit offsets
 ///
 /// Sets the offsets of a group without members, for example to read records again. Members commit their offsets with
-/// `pollGroup`, `heartbeat` and `commitMemberOffsets`. If the request lists only some of a topic's partitions, those of
-/// the rest that have no committed offset are set to 0.
+/// `pollGroup`, `heartbeat` and `commitMemberOffsets`. If the request lists only some of a topic's partitions, each
+/// unlisted partition keeps its committed offset, or gets the offset 0 if it has none.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/offsets", operation_id = "commitOffsets", tag = "groups", params(GroupPath),
     request_body(content = CommitOffsets, content_type = "application/json"),

@@ -47,7 +47,7 @@ macro_rules! limits_response {
     };
 }
 
-/// Converts a limit to `u64`. No limit is anywhere near 2⁶⁴.
+/// Converts a limit to `u64`. A value that does not fit would become `u64::MAX`, but no limit is that large.
 fn number<N: TryInto<u64>>(limit: N) -> u64 {
     limit.try_into().unwrap_or(u64::MAX)
 }
@@ -76,9 +76,9 @@ limits_response! {
     /// Maximum total size of the requests in progress on the node, in bytes. The same limit applies separately to
     /// responses.
     in_flight_bytes = |limits: &Limits| limits.in_flight_bytes, 268_435_456;
-    /// Maximum size of the requests that wait for one partition, in bytes.
+    /// Maximum size of the requests that are queued for one partition, in bytes.
     partition_in_flight_bytes = |limits: &Limits| limits.partition_in_flight_bytes, 67_108_864;
-    /// Maximum number of requests that wait for one partition.
+    /// Maximum number of requests that are queued for one partition.
     partition_in_flight_requests = |limits: &Limits| limits.partition_in_flight_requests, 1_000;
     /// Maximum `max_wait_ms` of a fetch, in ms.
     max_wait_ms = |limits: &Limits| limits.max_wait_ms, 55_000;

@@ -209,7 +209,8 @@ fn name_matcher(contains: Option<String>) -> impl Fn(&str) -> bool {
     move |name| wanted.as_ref().is_none_or(|wanted| name.to_lowercase().contains(wanted))
 }
 
-/// Sorts items by a statistic in descending order, and returns one page. The input must be ordered by name.
+/// Sorts items by a statistic in descending order, and returns one page. The input must already be ordered by name, so
+/// that items with equal values stay in name order. `reverse` reverses the whole order.
 fn page<T>(
     all: &mut [T],
     size: impl Fn(&T) -> f64,
@@ -349,7 +350,7 @@ struct GroupStatsItem {
     /// The number of partitions whose lag is unknown.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     unavailable_partitions: usize,
-    /// How long the group has been lagging without committing, in seconds; at most an hour.
+    /// How long the group has been lagging without committing, in seconds. The value is capped at one hour.
     stalled_seconds: f64,
     /// The rates averaged over the last 30 seconds.
     current: GroupRates,
@@ -381,7 +382,7 @@ struct GroupRates {
 struct GroupHistory {
     /// The time between two samples in ms.
     interval_ms: u32,
-    /// How long the group has been lagging without committing, in seconds; at most an hour.
+    /// How long the group has been lagging without committing, in seconds. The value is capped at one hour.
     stalled_seconds: f64,
     /// The rates averaged over the last 30 seconds.
     current: GroupRates,

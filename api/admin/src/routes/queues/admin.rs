@@ -122,8 +122,8 @@ async fn get_queue(state: ApiState, path: QueuePath, _: Query<NoParameters>) -> 
 
 /// Change a queue
 ///
-/// Changes the settings in the request. If the request sets `push` or `dead_letter_topic`, the queue sends webhook
-/// requests and writes dead letters with the caller's permissions from then on.
+/// Changes the settings in the request. If the request sets `push` or `dead_letter_topic`, then from that point on the
+/// queue uses the caller's permissions, both to send webhook requests and to write dead letters.
 #[utoipa::path(
     patch, path = "/v1/queues/{queue}", operation_id = "alterQueue", tag = "queues", params(QueuePath),
     request_body(content = QueueSettingsRequest, content_type = "application/json"),

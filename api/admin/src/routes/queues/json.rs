@@ -17,8 +17,8 @@ const KEY_BYTES_SHOWN: usize = 256;
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["flights"], "order": "key"}))]
 pub(super) struct QueueSettingsRequest {
-    /// The topics that the queue reads. If a topic is removed from the list, the queue skips that topic's records that
-    /// still await delivery or acknowledgement.
+    /// The topics that the queue reads. If a topic is removed from the list, the queue skips any records from that
+    /// topic that still await delivery or acknowledgement.
     #[schema(nullable = false, min_items = 1, max_items = 100)]
     topics: Option<Vec<String>>,
     /// Where the queue starts reading newly added topics: `earliest` or `latest`.
@@ -269,7 +269,8 @@ struct QueueBackoff {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"url": "https://example.com/hooks/orders", "concurrency": 16, "max_records": 1, "timeout_ms": 30000, "format": "json"}))]
 struct QueuePush {
-    /// The URL. Its path can contain a secret, so it is truncated unless the caller has `describe_configs`.
+    /// The URL of the webhook endpoint. The path can contain a secret, so it is replaced with `…` unless the caller has
+    /// `describe_configs` on the queue.
     url: String,
     /// Maximum number of concurrent requests to the push endpoint.
     concurrency: u32,

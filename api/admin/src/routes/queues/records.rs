@@ -134,8 +134,8 @@ struct SeekQueue {
     /// With `to` or `timestamp`: seek only in this topic.
     #[schema(nullable = false)]
     topic: Option<String>,
-    /// Seek to these positions, in the format that `getQueuePositions` returns. A position in the dead-letter topic
-    /// discards the dead letters that it marks as finished.
+    /// Seek to these positions, in the format that `getQueuePositions` returns. A position in the dead-letter topic is
+    /// not a seek: it discards the dead letters that are below its `next_offset` and outside its `open` ranges.
     #[schema(nullable = false)]
     positions: Option<Vec<QueueSeekPosition>>,
 }
@@ -188,7 +188,8 @@ struct QueueSeekPosition {
     /// The first offset that the queue has not read yet.
     #[schema(value_type = u64, maximum = 9_007_199_254_740_991_i64)]
     next_offset: u64,
-    /// The offsets below `next_offset` that are also to be delivered, in ascending order.
+    /// Offset ranges below `next_offset` that the queue must deliver in addition to the records from `next_offset` on.
+    /// List the ranges in ascending order.
     #[serde(default)]
     open: Vec<QueueSeekRange>,
 }

@@ -51,7 +51,8 @@ struct AccountImport {
 
 /// Export the accounts
 ///
-/// Returns all accounts for a backup. Secrets are not stored, so the export has only their hashes.
+/// Returns all accounts for a backup. The cluster stores only hashes of passwords and other secrets, so the export
+/// contains these hashes rather than the secrets.
 #[utoipa::path(
     post, path = "/v1/security/export", operation_id = "exportAccounts", tag = "security",
     responses((status = 200, description = "The accounts", body = AccountExport))

@@ -57,7 +57,7 @@ impl From<FailedLogins> for FailedLoginsItem {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": []}))]
 struct FailedLoginsList {
-    /// The addresses, the one with the most failures first.
+    /// The client addresses with failed logins, in descending order of their number of failures.
     items: Vec<FailedLoginsItem>,
 }
 

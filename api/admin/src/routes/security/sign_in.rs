@@ -25,8 +25,8 @@ struct SignInMethods {
     providers: Vec<SignInProvider>,
 }
 
-/// An OpenID provider. A page gets an access token there with an authorization code and PKCE (RFC 7636), and sends it
-/// to `createSession`.
+/// An OpenID provider. A web page obtains an access token from the provider, using the authorization code flow with
+/// PKCE (RFC 7636), and sends that token to `createSession`.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"name": "corp", "issuer": "https://id.example.org", "client_id": "console", "scope": "openid"}))]
 struct SignInProvider {

@@ -158,8 +158,8 @@ async fn list_tokens(state: ApiState, Query(query): Query<ListTokensQuery>) -> R
 
 /// Revoke a token or a key
 ///
-/// Also revokes all tokens that it has minted, and closes their sockets and streams. A caller can revoke its own
-/// tokens; an administrator can revoke any token.
+/// Also revokes all tokens that were minted with this token or key, and closes the sockets and streams that use any of
+/// the revoked credentials. A caller can revoke its own tokens; an administrator can revoke any token.
 #[utoipa::path(
     delete, path = "/v1/security/tokens/{token_id}", operation_id = "revokeToken", tag = "security", params(TokenPath),
     responses((status = 200, description = "The token is revoked", body = Revocation))

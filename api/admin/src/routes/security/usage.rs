@@ -39,9 +39,9 @@ struct UsageItem {
     /// The name of the limited resource. Later versions may add resources.
     ///
     /// Where usage is measured depends on the resource. `producer_names` and `token_bytes` are counted across the
-    /// cluster. `group_bytes` is counted per coordinator and `replicas` per node; the one where the user is closest to
-    /// its limit is shown. The others, such as `request_bytes`, `response_bytes` and `push_connections`, are counted on
-    /// the responding node.
+    /// cluster. `group_bytes` is counted per coordinator and `replicas` per node; the response shows the usage on the
+    /// coordinator or node where the user is closest to its limit. The others, such as `request_bytes`,
+    /// `response_bytes` and `push_connections`, are counted on the responding node.
     #[schema(value_type = String)]
     resource: &'static str,
     /// How much of the resource the user holds.

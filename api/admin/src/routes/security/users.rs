@@ -31,8 +31,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
         .routes(routes!(list_quotas, set_quota))
 }
 
-/// A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate need
-/// no entry.
+/// A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate do
+/// not have to be stored in the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "name": "alice", "principal": "User:alice", "groups": ["ops"], "has_password": true, "created_at": 1_798_000_000_000_i64
@@ -207,7 +207,8 @@ async fn create_key(
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "rate": {"requests_per_second": 100}}))]
 struct Quota {
-    /// `User:NAME`, or `User:*` for the default, which applies to each user without a quota except super users.
+    /// `User:NAME`, or `User:*` for the default quota. The default applies to each user that has no quota of its own
+    /// and is not a super user.
     principal: String,
     rate: Rate,
 }

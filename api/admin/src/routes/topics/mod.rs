@@ -82,7 +82,7 @@ async fn get_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> 
 /// Ensure a topic
 ///
 /// Creates the topic if it does not exist. If it exists with other settings, nothing is changed: the response is 409
-/// `topic-differs`, and `differences` lists them. The request is safe to retry.
+/// `topic-differs`, and its `differences` field lists the settings that differ. The request is safe to retry.
 #[utoipa::path(
     put, path = "/v1/topics/{topic}", operation_id = "ensureTopic", tag = "topics", params(TopicPath),
     request_body(content = EnsureTopic, content_type = "application/json"),
@@ -109,8 +109,8 @@ async fn ensure_topic(
 
 /// Change a topic
 ///
-/// Adds partitions and changes configs. `null` in `config` or the config's name in `reset` resets a config to its
-/// default.
+/// Adds partitions and changes configs. To reset a config to its default, set it to `null` in `config`, or list its
+/// name in `reset`.
 #[utoipa::path(
     patch, path = "/v1/topics/{topic}", operation_id = "alterTopic", tag = "topics", params(TopicPath, AlterQuery),
     request_body(content = AlterTopic, content_type = "application/json"),
@@ -147,8 +147,9 @@ async fn described(gateway: &Gateway, topic: &str) -> Result<TopicDetail, ApiErr
     Ok(TopicDetail::from(&gateway.describe_topic(topic).await?))
 }
 
-/// Builds the 201 response. `folder` is the relative path from the request URL to the topic URLs. `Location` never
-/// starts with `/`, because a proxy may have added a path prefix.
+/// Builds the 201 response for a new topic. Its `Location` header is `folder`, such as `topics/`, followed by the
+/// topic's name. The header is relative to the request URL and never starts with `/`, because a proxy may serve the API
+/// under a path prefix.
 async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Response, ApiError> {
     let mut response = (StatusCode::CREATED, JsonBody(described(gateway, topic).await?)).into_response();
     // Topic names need no escapes in paths and headers.

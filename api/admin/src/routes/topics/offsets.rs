@@ -15,7 +15,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_offsets))
 }
 
-/// The offset to look up. At most one of the parameters can be used.
+/// The query parameters that select the offset to look up. `at` and `timestamp` cannot be combined.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]

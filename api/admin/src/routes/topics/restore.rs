@@ -65,9 +65,10 @@ async fn begin_restore(
 
 /// Finish restoring a topic
 ///
-/// Opens the restored topic to clients. Consumers can resume with their cursors (saved read positions) from the
-/// backed-up topic, which `history` describes. If a cursor is beyond the restored records, the consumer is notified
-/// with a `gap`. If no restore is in progress, nothing changes.
+/// Opens the restored topic to clients. Consumers can resume with the cursors (saved read positions) that they got from
+/// the original topic. For this purpose, the request's `history` field carries the original topic's leader epochs and
+/// missing offset ranges. If a cursor is beyond the restored records, the consumer is notified with a `gap`. If no
+/// restore is in progress, nothing changes.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/restore/finish", operation_id = "finishRestore", tag = "topics", params(TopicPath),
     request_body(content = FinishRestore, content_type = "application/json"),
@@ -124,7 +125,8 @@ struct FinishRestore {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"logs": [], "removed": []}))]
 struct TopicHistory {
-    /// The topic's incarnations: the current one, followed by the earlier ones from whose backups it was restored.
+    /// The topic's incarnations. Restoring a topic from a backup creates a new incarnation. The current incarnation is
+    /// listed first, followed by the earlier incarnations that it descends from.
     #[schema(max_items = 4)]
     logs: Vec<HistoryLog>,
     /// The partitions that have missing offset ranges, or from which compaction has removed tombstones.

@@ -61,7 +61,8 @@ fn name_of(acl: &Acl) -> &str {
     if acl.resource_type == ResourceType::Cluster { CLUSTER_NAME } else { &acl.name }
 }
 
-/// Parses an ACL. Returns `None` for an ACL that allows idempotent writes, which need no separate permission.
+/// Parses an ACL. Returns `None` for an ACL that allows `IdempotentWrite` on the cluster, because Tidegate requires no
+/// separate permission for idempotent writes.
 pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
     let resource_type = term(RESOURCE_TYPES, given.resource_type, "resource type")?;
     let permission = term(PERMISSIONS, given.permission_type, "permission")?;

@@ -38,7 +38,8 @@ pub(crate) async fn elect_leaders(context: &Context, request: ElectLeadersReques
         .with_replica_election_results(topics.collect())
 }
 
-/// Runs the elections, and sets the error code of each partition that exists.
+/// Runs the leader elections of an `ElectLeaders` request, and stores each election's result in `codes` as a Kafka
+/// error code (0 for success). Requested partitions that do not exist are skipped.
 async fn elect(context: &Context, request: &ElectLeadersRequest, codes: &mut Codes) -> Result<(), Status> {
     context.gateway.authorize(Operation::Alter, Resource::CLUSTER)?;
     check_count(codes.values().map(BTreeMap::len).sum(), "partitions")?;

@@ -58,7 +58,8 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
     response
 }
 
-/// Finds a topic that the caller may describe. The error is Kafka's code.
+/// Looks up a topic by name. Returns a Kafka error code if the caller may not describe the topic, or if the topic does
+/// not exist.
 pub(super) fn find_topic<'i>(gateway: &Gateway, image: &'i MetadataImage, name: &str) -> Result<&'i Topic, i16> {
     gateway.authorize(Operation::Describe, Resource::topic(name)).map_err(|error| code(&error))?;
     match image.topic(name) {

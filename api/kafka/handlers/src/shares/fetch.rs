@@ -41,7 +41,8 @@ struct Batch<'r> {
     types: &'r [i8],
 }
 
-/// Reads the topics of a `ShareFetch` or a `ShareAcknowledge`, which use different types for the same fields.
+/// Collects the acknowledgement batches from the topics of a `ShareFetch` or `ShareAcknowledge` request. This is a
+/// macro because the two requests use different Rust types for the same fields.
 macro_rules! read_topics {
     ($request:expr, $answers:expr) => {{
         let mut batches = Vec::new();

@@ -17,8 +17,9 @@ use tidegate_kafka::share_session::PartitionKey;
 use tidegate_kafka::wire::{Body, WireError};
 use tidegate_types::batch::BatchBase;
 
-/// The version in which share responses are encoded, because the protocol library supports no later one. `ShareFetch`
-/// responses have the same format in versions 1 and 2.
+/// The protocol version in which share responses are encoded, even for version 2 requests, because the protocol library
+/// supports only version 1. A `ShareFetch` response has the same format in both versions. For a version 2
+/// `ShareAcknowledge` response, one more field is inserted after encoding.
 const ENCODED_VERSION: i16 = 1;
 
 /// An error that fails a whole share request rather than one partition.

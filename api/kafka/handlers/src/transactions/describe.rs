@@ -16,7 +16,7 @@ use tidegate_kafka::errors;
 use tidegate_kafka::names::{self, Partitions};
 use tidegate_types::{Offset, Timestamp};
 
-/// Kafka's transaction states. The last two never occur here.
+/// The names of Kafka's transaction states. Tidegate never reports `Dead` or `PrepareEpochFence`.
 const STATES: [&str; 8] = [
     "Empty",
     "Ongoing",

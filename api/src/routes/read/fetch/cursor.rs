@@ -58,8 +58,9 @@ impl CursorStart {
         })
     }
 
-    /// Checks that a fetch from the client's cursor up to `end` misses no records. Records can be missing because the
-    /// log was truncated, because a restored backup lacked them, or because compaction removed unread tombstones.
+    /// Checks that no records are missing when a fetch resumes from the client's cursor and reads up to the offset
+    /// `end`. Records can be missing because the log was truncated, because a restored backup lacked them, or because
+    /// compaction removed tombstones that the client had not read.
     ///
     /// # Errors
     /// 416 `offset-out-of-range` if records are missing, unless `reset` tells the fetch to continue.

@@ -305,8 +305,9 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
     bytes.saturating_mul(returned).checked_div(read).unwrap_or(bytes)
 }
 
-/// The headers with the partition's offsets. If the topic is not compacted and the response ends before the partition's
-/// last readable record, its records cannot change, so it also gets an `ETag`.
+/// Builds the response headers that report the partition's offsets. They include an `ETag` if the topic is not
+/// compacted and the response ends before the partition's last readable record, because the records of such a response
+/// cannot change.
 fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
     // The router and the middleware add their headers to this map.
     let mut headers = HeaderMap::with_capacity(24);

@@ -54,8 +54,9 @@ pub(super) fn write(
     Ok(Page { body: out, records, next_offset, permit })
 }
 
-/// How long the client should wait before its next request, in ms. A stopping node completes all waiting requests at
-/// once, so it spreads the clients' next requests over one second.
+/// How long the client should wait before its next request, in ms. This is 0 unless the node is stopping. A stopping
+/// node answers all waiting requests at once, and returns a delay of up to one second so that the clients do not all
+/// send their next requests at the same moment.
 pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
     if !gateway.is_draining() {
         return 0;

@@ -298,8 +298,9 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 
 /// Handles an RPC from another node's [`MemberClient`].
 ///
-/// A leader's store id is not checked, because the membership on a lagging node may still list that leader's earlier
-/// store. This is safe: a node that has lost its store starts no election and gets no vote, so it never leads.
+/// Every metadata store has an id, which changes if a node loses its store. The sender's store id is not checked in
+/// RPCs from a leader, because a lagging receiver may still know the leader by an earlier store id. Skipping the check
+/// is safe: a node that has lost its store starts no election and gets no vote, so it never leads.
 pub(super) async fn answer(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,
@@ -342,13 +343,13 @@ pub(super) async fn answer(
     }
 }
 
-/// Records a request from a leader, and checks the leader's log ids against the applied entries. Returns false if this
-/// node knows of a later leader.
+/// Notes that this node has heard from a leader, and checks that the log ids in the leader's request do not conflict
+/// with entries that this node has applied. Returns false if this node knows of a later leader.
 ///
 /// # Errors
 /// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Such a leader can be elected
-/// only if a majority of the voters has lost entries. openraft does not expect such a loss, and this node may have the
-/// last copy of those entries.
+/// only if a majority of the voters has lost entries. The request is not passed to openraft, because openraft does not
+/// expect such a loss, and because this node may have the last copy of those entries.
 fn hear_leader(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,

@@ -12,7 +12,8 @@ use crate::coordinator::wire::{Reader, WireError, Writer};
 use crate::groups::assignor::Assignment;
 use crate::groups::kafka_calls::AssignedTopic;
 
-/// The maximum number of topics in a subscription. A decoded name can take ten times as much memory as its encoding.
+/// The maximum number of topics in a subscription. The limit bounds memory usage, because a decoded topic name can take
+/// ten times as much memory as its encoding.
 const TOPICS_MAX: i32 = 50_000;
 
 /// The subscription that a classic consumer sends as its `JoinGroup` metadata.

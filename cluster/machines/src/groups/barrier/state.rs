@@ -183,7 +183,8 @@ impl Barrier {
         self.members.iter().map(one).collect()
     }
 
-    /// The member's entry for the group's chosen assignor. If there is none, the member's own first choice.
+    /// The member's protocol (assignor name and metadata) for the assignor that the group has chosen. If the group has
+    /// not chosen an assignor, or the member does not support it, returns the member's preferred protocol.
     pub(crate) fn protocol_of<'p>(&self, participant: &'p Participant) -> Option<&'p ClassicProtocol> {
         let chosen = self.protocol.as_ref().and_then(|name| participant.member.protocol(name));
         chosen.or(participant.member.protocols.first())

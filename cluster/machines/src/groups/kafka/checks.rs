@@ -9,7 +9,7 @@ use crate::groups::barrier::Phase;
 use crate::groups::kafka_calls::{KafkaMember, MemberProtocol};
 use crate::groups::state::{Group, GroupSubscription, Ownership};
 
-/// A Kafka client that gets its partitions from the coordinator.
+/// A group member that is a Kafka client and whose partitions are assigned by the coordinator.
 pub(super) struct FoundMember<'g> {
     pub(super) id: MemberId,
     pub(super) group: &'g Group,
@@ -25,7 +25,8 @@ impl FoundMember<'_> {
 }
 
 impl GroupCoordinator {
-    /// Finds an active member, ignoring the epoch in the request.
+    /// Finds the Kafka member that a request names, without checking the epoch in the request. A member that has left
+    /// temporarily counts as unknown.
     pub(super) fn find(&self, id: &GroupId, named: &KafkaMember) -> Result<FoundMember<'_>, MemberError> {
         let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
         let id = named.id(|instance| group.holder(instance))?;

@@ -140,7 +140,7 @@ impl GroupChange<'_> {
     }
 }
 
-/// Returns `before` updated with the fields that the heartbeat sets.
+/// Returns the subscription `before`, updated with the fields that the heartbeat sets.
 fn updated(before: GroupSubscription, beat: ConsumerHeartbeat, session_timeout: Duration) -> GroupSubscription {
     let rebalance_timeout_ms = beat.rebalance_timeout_ms.unwrap_or(before.rebalance_timeout_ms);
     GroupSubscription {

@@ -98,7 +98,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Removes a member of any protocol. An administrator names a static member by its instance id alone.
+    /// Removes a member from a group, whichever protocol the member uses. If the request has an instance id but no
+    /// member id, as in an administrator's request, the static member with that instance id is removed.
     fn leave_named(&mut self, batch: &mut CallBatch, id: &GroupId, named: &KafkaMember) -> Result<(), MemberError> {
         let group = self.groups.get(id).ok_or_else(|| named.unknown())?;
         let member = match named.instance_id.as_ref().filter(|_| named.member_id.is_empty()) {

@@ -30,7 +30,8 @@ mod kind {
     pub(super) const OWNERSHIP: i16 = 8;
 }
 
-/// The version of offset values since Kafka 4.1. The values of KIP-848 records have version 0.
+/// The schema version of an offset commit record's value, as Kafka writes it since release 4.1. The values of KIP-848
+/// group records use version 0 instead.
 const OFFSET_VERSION: i16 = 4;
 const VERSION: i16 = 0;
 
@@ -44,8 +45,9 @@ const IDLE_TAG: usize = 1_010;
 /// The tag of a field in an offset commit record. The field stores when the group stopped reading the topic, in
 /// milliseconds since the Unix epoch.
 const DROPPED_AT_TAG: usize = 1_011;
-/// The tag of a list of topics that do not exist yet. The group will read them once they are created. Each entry has a
-/// type (0 for a name, 1 for a pattern), the text, and a timestamp in milliseconds.
+/// The tag of the field that lists the topics whose creation the group is waiting for. The group will read those topics
+/// once they are created. Each entry has a type (0 for a topic name, 1 for a pattern), the name or pattern, and a
+/// timestamp in milliseconds.
 const AWAITED_TAG: usize = 1_012;
 /// The tag of the field that says which request (step) of a transaction wrote an offset. The field is omitted for step
 /// 0.

@@ -11,8 +11,8 @@ use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
 
 use super::{Changes, MetadataState};
 
-/// The highest leader epoch that can be derived from the clock. Such an epoch counts seconds, so the limit is about 34
-/// years. Even a clock that is far ahead therefore cannot use up more than half of all epochs.
+/// The upper limit for a leader epoch that is computed from the clock, as a number of elapsed seconds. The limit, about
+/// 34 years, is half of the range of epochs, so that a clock that is far ahead cannot use up the other half.
 const AGE_SECONDS_MAX: i32 = i32::MAX / 2;
 /// The start of 2026, before which no topic was created. A restored topic's first leader epoch is at least the number
 /// of seconds since this time, so that the epoch exceeds those of the original topic.

@@ -181,7 +181,8 @@ impl MetadataState {
         self.alter_cluster_config(config, &BTreeSet::new())
     }
 
-    /// Changes the cluster's configs, which can change the leader of any partition.
+    /// Changes the cluster-wide configs. Then applies the election rules to every partition, because the new configs
+    /// can cause a change of leader.
     fn reconfigure(
         &mut self,
         set: &BTreeMap<String, String>,

@@ -11,8 +11,8 @@ use super::{CallBatch, Decision, Transactions, Wakeup};
 use crate::transactions::calls::{Access, Begin, Ended, NamedProducer, Reply, RequestKey, Write, WrittenStep};
 use crate::transactions::state::{ENTRY_BYTES, Holder, PARTITION_BYTES, PARTITIONS_MAX, Phase, Producer, Transaction};
 
-/// The permissions with which a node reports the result of a transactional write. They skip the ownership checks. The
-/// client was already authorized when the write started.
+/// The permissions with which a node reports the result of a transactional write to the coordinator. They give access
+/// to any user's transaction, because the client was already authorized when the write started.
 const WRITER: Access = Access { caller: None, scope: None, credential: None, reaches_all: true };
 /// The timeout for one request (step) of a multi-request transaction.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,7 +76,8 @@ impl Transactions {
         Ok(Reply::Begun(id).now())
     }
 
-    /// The reply for a request whose idempotency key belongs to a committed or running transaction.
+    /// Looks up a request's idempotency key. If the key belongs to a committed or unfinished transaction, returns the
+    /// reply to send. Returns `None` if the key is unknown.
     pub(super) fn find_key(&self, key: RequestKey, attempt: Option<u64>) -> Result<Option<Decision>, Error> {
         let (ended, waits_for) = match self.producers.with_key(key.id) {
             Some((name, producer)) => match producer.unfinished() {

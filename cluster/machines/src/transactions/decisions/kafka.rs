@@ -17,8 +17,9 @@ use crate::transactions::state::{ENTRY_BYTES, Holder, LastRequest, PARTITION_BYT
 const PARTITIONS_MAX: usize = 10_000;
 
 impl Producer {
-    /// The Kafka client's last transaction, provided that the transaction ran under the producer id and epoch in
-    /// `presented`, and that its commit or abort has been decided. `None` if the client has been fenced.
+    /// Returns the Kafka client's last transaction, if that transaction ran under the producer id and epoch in
+    /// `presented` and its commit or abort has been decided. Returns `None` otherwise, and also if the client has been
+    /// fenced.
     fn decided_as(&self, presented: ProducerEpoch) -> Option<&Transaction> {
         let last = self.transaction.as_ref().filter(|last| last.phase != Phase::Open && last.id.producer == presented);
         last.filter(|last| self.holder == Holder::Kafka && last.reason != Some(AbortReason::Fenced))

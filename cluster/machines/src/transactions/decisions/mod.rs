@@ -145,7 +145,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Completes the replay. Sends the markers of decided transactions, and restores the deadlines of open ones.
+    /// Called after the coordinator has replayed its log. Sends the commit or abort markers of decided transactions,
+    /// and restores the deadlines of open transactions.
     pub(super) fn begin(&mut self, batch: &mut CallBatch) {
         for name in self.producers.names(|producer| producer.unfinished().is_some()) {
             self.producers.change(&name, |Producer { transaction, timeout, last_request, .. }| {
@@ -388,8 +389,8 @@ impl Transactions {
         self.completions_due = None;
     }
 
-    /// Proves that this node is still the coordinator, by making the pending replies wait for a log write. A deposed
-    /// coordinator cannot complete that write. For example, a reply that a transaction is unknown needs this proof,
+    /// Makes the pending replies wait for a log write, to prove that this node is still the coordinator. A coordinator
+    /// that has been replaced cannot complete the write. For example, the reply "transaction unknown" needs this proof,
     /// because a newer coordinator may know the transaction.
     fn confirm(&mut self, batch: &mut CallBatch) {
         self.write_completions(batch);

@@ -29,7 +29,7 @@ use crate::security::{AccountChange, AuditEvent, AuditKind};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// Gives a new cluster its id. This is its first command.
+    /// Gives a new cluster its id. This is the first command that the cluster applies.
     InitCluster {
         cluster_id: ClusterId,
         secret: ClusterSecret,
@@ -53,7 +53,7 @@ pub enum Command {
         /// Describes this run of the node: its roles, its release, and whether the previous run stopped cleanly.
         process: NodeProcess,
     },
-    /// Gives a node its address for Kafka's clients. The next registration of the node removes the address.
+    /// Sets the address at which Kafka clients reach a node. The address is cleared when the node next registers.
     AdvertiseKafka {
         node_id: NodeId,
         /// The node's broker epoch, which identifies the run of the node that opened the Kafka listener.
@@ -110,9 +110,10 @@ pub enum Command {
     },
     /// Records a restore from a backup, or a removal of tombstones, in a topic's metadata.
     AlterHistory { id: TopicId, change: HistoryChange },
-    /// Raises the leader epoch of every leaderless partition, using the topic's age in seconds as the new epoch. A
-    /// single-node cluster does this at every start. Because the epoch comes from the clock, the epoch is new even if
-    /// the data directory was restored from an older copy.
+    /// Raises the leader epoch of every leaderless partition to a value that is computed from the clock, unless the
+    /// epoch is already higher. The value is at least the topic's first leader epoch plus the topic's age in seconds,
+    /// up to a fixed limit. A single-node cluster does this at every start. Because the value comes from the clock, the
+    /// epoch is new even if the data directory was restored from an older copy.
     AgeLeaderEpochs {
         /// When the node started.
         now: Timestamp,
@@ -273,7 +274,8 @@ pub enum Command {
     /// Recovers the cluster from one node's replicas after a majority of the voters has been lost. All other nodes are
     /// fenced.
     RecoverFrom { node_id: NodeId },
-    /// Creates a queue with revision 0, or replaces it by its next revision.
+    /// Creates a queue, or replaces its definition. A new queue must have revision 0. A replacement must have the
+    /// current revision plus 1, so that a concurrent change is detected.
     PutQueue(Box<QueueDefinition>),
     /// Deletes a queue.
     DeleteQueue { id: QueueId },

@@ -73,8 +73,9 @@ struct FollowerState {
     /// may come from an earlier replica on the same node, whose log has since been deleted.
     added_by: Option<u64>,
     reported: Option<LastReport>,
-    /// Whether the follower has made no progress since the leader proposed removing it from the ISR. The flag keeps a
-    /// stalled follower from rejoining just because it has reached a high watermark that has stalled too.
+    /// Whether the follower has made no progress since the leader proposed removing it from the ISR for lagging. While
+    /// this is set, the follower cannot rejoin. Without this flag, a stalled follower would appear to have caught up if
+    /// the high watermark has not moved either.
     is_stuck: bool,
     /// Whether the follower's disk is full.
     is_full: bool,
@@ -83,7 +84,8 @@ struct FollowerState {
     behind: Option<CatchUpTarget>,
 }
 
-/// A past start and end offset of the leader's log. The follower must reach both to count as caught up.
+/// The log start offset and log end offset that the leader had at an earlier time. A follower must reach both to count
+/// as caught up to that time.
 #[derive(Debug, Clone, Copy)]
 struct CatchUpTarget {
     log_start: u64,

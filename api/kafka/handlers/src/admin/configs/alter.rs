@@ -28,7 +28,8 @@ type Change = BTreeMap<String, Option<String>>;
 
 #[derive(Debug, Clone, Copy)]
 struct Mode {
-    /// Whether the configs that the request does not name are reset.
+    /// Whether configs that the request omits are reset to their defaults: true for `AlterConfigs`, false for
+    /// `IncrementalAlterConfigs`. Omitted cluster configs are never reset.
     replaces: bool,
     is_dry_run: bool,
 }

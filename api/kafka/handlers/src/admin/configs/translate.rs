@@ -84,8 +84,9 @@ pub(super) fn words(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// Converts a config value from Kafka's spelling to Tidegate's. A number that is valid only in Kafka's wider range is
-/// clamped.
+/// Converts a config value from the format that Kafka accepts to the format that Tidegate accepts. Kafka allows a wider
+/// range for `max.message.bytes`, `retention.bytes` and `segment.index.bytes`, so their values are clamped to
+/// Tidegate's limits.
 fn spell(name: &str, kind: ConfigType, value: &str) -> Result<String, Status> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(refuse(format!("the value of {name} has more than {VALUE_BYTES_MAX} bytes")));
