@@ -265,7 +265,7 @@ impl Leader {
             }
         };
         if let Err(error) = transactions::check_duplicate(&append, first, state) {
-            return append.reply.send(Err(error));
+            return self.reject(append.reply, error, write.end());
         }
 
         metrics::counter!("tidegate_produce_duplicates_total").increment(1);
@@ -401,10 +401,14 @@ impl Leader {
                 | Error::IdempotencyKeyReused
                 | Error::Transaction(TransactionError::ConditionFailed { .. })
         );
-        if is_conflict && reply.acks == Acks::All && self.high_watermark.get() < log_end {
-            self.pending.push_rejection(Rejection { reply, error, log_end });
-        } else {
-            reply.send(Err(error));
+        if !is_conflict || reply.acks != Acks::All || self.high_watermark.get() >= log_end {
+            return reply.send(Err(error));
+        }
+
+        match self.high_watermark.shortage() {
+            // The high watermark cannot advance, so the client must retry to learn the outcome.
+            Some((in_sync, needed)) => reply.send(Err(Error::NotEnoughReplicas { in_sync, needed })),
+            None => self.pending.push_rejection(Rejection { reply, error, log_end }),
         }
     }
 

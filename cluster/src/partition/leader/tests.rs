@@ -467,6 +467,20 @@ fn a_sequence_gap_waits_for_the_high_watermark() {
     assert_eq!(late.answer(), Some(Err(ErrorCode::SequenceGap)));
 }
 
+/// The high watermark cannot advance while too few replicas are in sync, so a rejection would wait until it times out.
+#[test]
+fn a_sequence_gap_does_not_wait_for_missing_replicas() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let _first = fixture.numbered(1, 0);
+    let mut late = fixture.numbered(1, 2);
+    fixture.next_write().run(&mut fixture.log, &Counts::new()).unwrap();
+
+    let sole_leader = Assignment::sole_leader(LeaderEpoch::new(3));
+    fixture.leader.assign(&Assignment { followers: vec![NodeId::new(2)], in_sync_min: 2, ..sole_leader });
+    fixture.wait();
+    assert_eq!(late.answer(), Some(Err(ErrorCode::NotEnoughReplicas)));
+}
+
 /// The controller starts a new epoch with the same leader when it discards a damaged follower. It then ignores a
 /// resignation from the old epoch.
 #[test]

@@ -90,7 +90,7 @@ pub enum CommandRejection {
     #[error(
         "cannot cancel the move: too few of the former replicas of {topic}-{partition} have all of the partition's \
          records; start the nodes that hold the former replicas, and wait until those replicas are in sync, or let \
-         the move finish"
+         the move finish; if the partition is offline, elect a leader first"
     )]
     CancelLosesRecords { topic: TopicName, partition: PartitionIndex },
     /// The limit on groups with their own configs has been reached.
