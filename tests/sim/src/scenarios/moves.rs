@@ -1,7 +1,7 @@
 //! Leader elections, and moves of partitions to other nodes.
 
 use tidegate_cluster::{Acks, ElectionOutcome, Gateway, MoveGoal};
-use tidegate_model::metadata::command::RequestedElection::Preferred;
+use tidegate_model::metadata::command::RequestedElection::{Preferred, Unclean};
 use tidegate_storage::io::Io as _;
 use tidegate_types::{ErrorCode, NodeId, Offset, PartitionIndex};
 
@@ -19,6 +19,7 @@ pub const ALL: &[Workload] = scenarios![
     only_an_unclean_election_loses_records,
     partitions_move_to_other_nodes_under_load,
     a_plan_counts_only_the_targets_of_a_move,
+    a_move_finishes_when_its_only_target_is_elected,
 ];
 
 /// Waits until all running nodes know that the partition has this leader and these in-sync replicas.
@@ -154,4 +155,27 @@ async fn a_plan_counts_only_the_targets_of_a_move() {
     let moves = Vec::from_iter(retry_on(C, plan).await.unwrap().into_iter().map(|it| (it.from, it.to)));
     assert_eq!(moves, [(vec![A, B], vec![A, C])]);
     restart(B);
+}
+
+/// The partitions are idle, so their new leader has no other reason to contact the controller. One move drops a
+/// replica, and the other leaves the replicas as they are.
+async fn a_move_finishes_when_its_only_target_is_elected() {
+    restart(SPARE);
+    until_healthy().await;
+    place(TOPIC, &[SPARE, C], &[("min.insync.replicas", "2")]).await;
+    place("unchanged", &[SPARE], &[]).await;
+    kill_until_fenced(C).await;
+    kill_until_fenced(SPARE).await;
+    for topic in [TOPIC, "unchanged"] {
+        reassign(topic, &[SPARE]).await;
+    }
+
+    restart(SPARE);
+    until_online(SPARE).await;
+    until("the single replica leads", || partition("unchanged").leader == Some(SPARE)).await;
+    until("the move without a change finishes", || partition("unchanged").moving.is_none()).await;
+
+    assert_eq!(elect(TOPIC, Unclean).await, ElectionOutcome::Elected);
+    until("the move that drops a replica finishes", || partition(TOPIC).replicas == [SPARE]).await;
+    restart(C);
 }

@@ -123,6 +123,10 @@ pub(crate) struct InSync {
     in_sync_min: usize,
     partition_epoch: u32,
     is_unconfirmed: bool,
+    /// Whether the partition is still being moved although all of its targets are in sync. That happens when the only
+    /// target joins the in-sync replicas by being elected. The controller finishes such a move when it receives the
+    /// leader's next proposal, so that a leader that must resign does so while the other replicas still exist.
+    is_move_ready: bool,
     /// Whether the leader has already proposed a change of the in-sync replicas in this partition epoch.
     has_proposed: bool,
     /// The start of the leader's log.
@@ -149,6 +153,9 @@ impl InSync {
         self.in_sync_min = assignment.in_sync_min;
         self.partition_epoch = assignment.partition_epoch;
         self.is_unconfirmed = assignment.is_unconfirmed;
+
+        let is_in_sync = |node| self.followers.get(node).is_none_or(|follower| follower.is_in_sync);
+        self.is_move_ready = assignment.moving.as_ref().is_some_and(|moving| moving.target.iter().all(is_in_sync));
     }
 
     /// Records the log ends that a follower has reported. Reports from nodes that are not replicas are ignored.
@@ -226,7 +233,7 @@ impl InSync {
         durability: Durability,
         own: OwnOffsets,
     ) -> (Option<Proposal>, Option<Instant>) {
-        if self.followers.is_empty() || self.has_proposed {
+        if (self.followers.is_empty() && !self.is_move_ready) || self.has_proposed {
             return (None, None);
         }
         let now = (review.now)();
@@ -282,7 +289,7 @@ impl InSync {
         let confirms = have_epoch_start && in_sync >= self.in_sync_min && is_due;
         proposal.confirmed = confirms.then_some(own.role_start);
 
-        self.has_proposed = is_change || confirms;
+        self.has_proposed = is_change || confirms || self.is_move_ready;
         if self.has_proposed { (Some(proposal), None) } else { (None, next) }
     }
 }
