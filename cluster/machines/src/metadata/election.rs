@@ -94,9 +94,9 @@ impl Rules<'_> {
         PartitionState { leader_epoch: LeaderEpoch::ZERO, ..partition }
     }
 
-    /// Updates a partition after nodes have changed state: removes fenced and stopping nodes from the ISR, completes a
-    /// finished reassignment, and chooses the leader. A stopping leader stays if no other in-sync replica is online.
-    /// Returns the kind of election, if there was one.
+    /// Updates a partition after nodes have changed state: removes fenced and stopping nodes from the ISR, and chooses
+    /// the leader. A stopping leader stays if no other in-sync replica is online. Returns the kind of election, if
+    /// there was one.
     pub(super) fn settle(
         &self,
         partition: &mut PartitionState,
@@ -109,7 +109,6 @@ impl Rules<'_> {
             NodeState::Fenced => true,
             NodeState::Stopping => has_successor || Some(node) != leader,
         });
-        finish_move(partition);
         self.prune_election_state(partition);
 
         let elected = self.choose(partition, requested);
@@ -265,8 +264,10 @@ pub(super) fn mark_at_risk(partition: &mut PartitionState, node: NodeId, risk: L
     partition.election.note_risk(node, risk);
 }
 
-/// Ends the move of a partition if all its new replicas are in sync.
-fn finish_move(partition: &mut PartitionState) {
+/// Ends the move of a partition if all its new replicas are in sync. Call this only when the move starts, and when the
+/// partition's leader proposes an ISR. After an election, the new leader may still have to resign because it has lost
+/// records, so the other replicas are kept until its first proposal.
+pub(super) fn finish_move(partition: &mut PartitionState) {
     let in_sync = &partition.in_sync;
     if let Some(moved) = partition.moving.take_if(|moving| moving.target.iter().all(|node| in_sync.contains(node))) {
         set_replicas(partition, moved.target);

@@ -11,7 +11,7 @@ use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, 
 
 use super::{Changes, MetadataState};
 use crate::metadata::election::{
-    Effect, ElectionKind, Rules, elect, join_in_sync, leave_in_sync, mark_at_risk, set_replicas,
+    Effect, ElectionKind, Rules, elect, finish_move, join_in_sync, leave_in_sync, mark_at_risk, set_replicas,
 };
 
 /// The number of finished reassignments that are remembered.
@@ -64,6 +64,7 @@ impl MetadataState {
                     join_in_sync(partition, *node);
                 }
                 change.epoch_start.into_iter().for_each(|log_end| rules.confirm(partition, log_end));
+                finish_move(partition);
                 None
             });
         }
@@ -168,6 +169,7 @@ impl MetadataState {
                 let target = Vec::clone(targets.get(&index)?);
                 partition.replicas.extend(target.iter().filter(|node| !origin.contains(node)));
                 partition.moving = Some(Box::new(PartitionMove { reassignment, origin, target }));
+                finish_move(partition);
                 None
             });
         }

@@ -345,6 +345,20 @@ fn a_cancellation_does_not_rely_on_an_emptied_replica() {
     assert!(matches!(cancelled, Err(CommandRejection::CancelLosesRecords { .. })), "{cancelled:?}");
 }
 
+/// An elected replica may know that it has lost records. It must be able to resign before the other logs are deleted.
+#[test]
+fn only_its_leader_finishes_a_move_after_an_election() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.fence(1).fence(2).reassign(&[2]);
+    cluster.must(&cluster.unfencing(2, &[]));
+
+    cluster.fence(3);
+    assert_eq!(cluster.partition().replicas, nodes(&[1, 2]));
+
+    cluster.must(&cluster.in_sync_change(&[], &[]));
+    assert_eq!(cluster.partition().replicas, nodes(&[2]));
+}
+
 /// The new replica has not caught up, but its log is the longest that remains.
 #[test]
 fn a_cancellation_keeps_a_partial_copy_if_the_complete_one_is_lost() {
