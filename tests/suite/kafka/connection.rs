@@ -45,8 +45,8 @@ fn a_bad_frame_ends_only_its_own_connection() {
         (b"GET / HTTP/1.1\r\n\r\n".to_vec(), right_port.as_str()),
         (vec![0x16, 3, 1, 0], "it has begun TLS"),
         (words(&[0x0640, 1]), "a frame has 104857601 bytes"),
-        (words(&[0, 8, 999, 0, 0, 1]), "version 0 of request 999"),
-        (words(&[0, 8, 3, 99, 0, 1]), "version 99 of request 3"),
+        (words(&[0, 8, 999, 0, 0, 1]), "version 0 of the Kafka request type with API key 999"),
+        (words(&[0, 8, 3, 99, 0, 1]), "version 99 of the Kafka request type with API key 3"),
         (words(&[0, 14, 3, 1, 0, 1, -1, 0, 2]), "longer than the rest of the frame"),
         (words(&[0, 0]), "longer than the rest of the frame"),
     ] {
