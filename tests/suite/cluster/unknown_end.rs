@@ -2,11 +2,14 @@
 //! does not report that offset as the end of the partition.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
+use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 use tidegate_tests::live::Stream;
 use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process;
 
 use super::{command, fault, must, place, write};
 
@@ -80,7 +83,7 @@ fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
     let offsets = scratch.join("offsets.csv");
     fs::write(&offsets, "t,0,2\n").unwrap();
     let seek = format!("group seek file --file {}", offsets.display());
-    let backup = format!("backup create {} t", scratch.join(node.to_string()).display());
+    let backup = format!("backup create {} t --timeout 2s", scratch.join(node.to_string()).display());
 
     let cases = [
         ("consume t --from start", false, "too few replicas"),
@@ -98,6 +101,18 @@ fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
         (!is_right).then(|| format!("{words}: {code}: {said}"))
     };
     cases.into_iter().filter_map(check).collect()
+}
+
+/// Starts a backup, and returns when it waits for the end of the partition.
+fn waiting_backup(nodes: &Nodes, folder: &Path) -> Child {
+    let mut command = Command::new(process::binary().unwrap());
+    command.args(["backup", "create"]).arg(folder).args(["t", "--timeout", "2m"]);
+    command.args(["--server", &format!("http://{}", nodes.at.client(1))]).stdout(Stdio::null()).stderr(Stdio::piped());
+
+    let mut run = command.spawn().unwrap();
+    let mut notes = BufReader::new(run.stderr.as_mut().unwrap()).lines();
+    assert!(notes.any(|note| note.unwrap().contains("waiting for the end offsets of topic t")));
+    run
 }
 
 /// Node 1 forwards to the leader.
@@ -140,7 +155,9 @@ fn a_leader_that_does_not_know_the_end_names_none() {
 
     let streams =
         [1, 2].map(|node| Stream::open(nodes.at.client(node), "/v1/topics/t/stream?at=earliest", "").unwrap());
+    let mut backup = waiting_backup(&nodes, &scratch.path().join("later"));
     nodes.start(3).unwrap();
+    assert!(backup.wait().unwrap().success());
     for mut stream in streams {
         let frames = std::iter::repeat_with(|| stream.frame().unwrap()).take_while(|frame| frame["op"] != "caught_up");
         let records: usize = frames.filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();

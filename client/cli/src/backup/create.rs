@@ -34,8 +34,8 @@ use super::selection::{brokers, matching};
 use super::{groups, history, queues};
 use crate::invocation::Invocation;
 
-/// How often to poll a topic that has an open transaction.
-const OPEN_PAUSE: Duration = Duration::from_millis(100);
+/// How often to poll a topic that has an open transaction or unknown offsets.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What `backup create` reports for one topic.
 #[derive(Debug, Serialize)]
@@ -240,6 +240,7 @@ impl Run<'_> {
         for name in names {
             descriptions.push(self.retry.call(async || self.client.describe_topic(name).await).await?);
         }
+        self.await_offsets(&mut descriptions).await?;
 
         let has_queues = self.queues.as_ref().is_some_and(|queues| !queues.is_empty());
         if (has_queues || self.groups.as_ref().is_some_and(|groups| !groups.is_empty()))
@@ -270,6 +271,26 @@ impl Run<'_> {
         Ok(sources)
     }
 
+    /// Refreshes the descriptions that lack a partition's offsets, as they do during an election. All topics share one
+    /// timeout, and a topic whose offsets are still unknown after it is not copied.
+    async fn await_offsets(&self, topics: &mut [TopicDescription]) -> Result<(), Failure> {
+        let lacks_offsets = |topic: &TopicDescription| {
+            !topic.restoring && topic.partitions.iter().any(|partition| offsets(topic, partition).is_err())
+        };
+        for topic in topics.iter().filter(|topic| lacks_offsets(topic)) {
+            self.output.note(&format!("waiting for the end offsets of topic {}", topic.name));
+        }
+
+        let begun = Instant::now();
+        while topics.iter().any(lacks_offsets) && begun.elapsed() < self.retry.timeout {
+            sleep(POLL_INTERVAL).await;
+            for topic in topics.iter_mut().filter(|topic| lacks_offsets(topic)) {
+                *topic = self.retry.call(async || self.client.describe_topic(&topic.name).await).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until the transactions that are open in `topics` have finished. It refreshes the descriptions until each
     /// partition's last stable offset reaches the high watermark that the partition had at the start.
     async fn await_transactions(&self, topics: &mut [TopicDescription]) -> Result<(), Failure> {
@@ -289,7 +310,7 @@ impl Run<'_> {
                          results: give a longer --timeout, or find it with `tidegate transaction list`"
                     )));
                 }
-                sleep(OPEN_PAUSE).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
