@@ -26,7 +26,8 @@ fn random_faults_break_no_guarantee() {
 /// A new source of nondeterminism in the product, or in a dependency, fails this test.
 #[test]
 fn a_seed_with_all_workloads_has_the_same_trace_twice() {
-    play(1, 2, &[("WORKLOADS", "all"), ("NODES", "3"), ("TWICE", "1")]);
+    // This seed has many faults in a short run.
+    play(1, 2, &[("FIRST_SEED", "5"), ("WORKLOADS", "all"), ("NODES", "3"), ("TWICE", "1")]);
 }
 
 #[test]
