@@ -130,6 +130,13 @@ TYPESCRIPT = {
 }
 
 
+def python_docstring(text):
+    """Formats the docstring of a class, wrapped at 120 columns."""
+    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
+    indent = {"initial_indent": "    ", "subsequent_indent": "    "}
+    return textwrap.fill(f'"""{escaped}"""', width=120, break_long_words=False, break_on_hyphens=False, **indent)
+
+
 def python_types():
     yield f'"""The JSON objects of the API. {NOTICE}"""\n'
     yield "from typing import Any, Literal, NotRequired, TypeAlias, TypedDict"
@@ -148,7 +155,7 @@ def python_types():
             yield from (f'    "{it}": {field(schema, it)},' for it in fields)
             yield "})"
         else:
-            yield f"class {name}(TypedDict):\n    {text_of(schema)!r}\n"
+            yield f"class {name}(TypedDict):\n{python_docstring(text_of(schema))}\n"
             yield from (f"    {it}: {field(schema, it)}" for it in fields)
 
 

@@ -203,7 +203,9 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The clock on {{ $labels.instance }} may be wrong"
-          description: "The system clock has jumped, or differs from the other nodes' clocks. If it is wrong, correct it at once, or data can expire early."
+          description: >-
+            The system clock has jumped, or differs from the other nodes' clocks. If it is wrong, correct it at once,
+            or data can expire early.
           runbook: docs/guide/alerts.md#tidegateclockskew
       - alert: TidegateTransactionOpen
         expr: tidegate_transaction_oldest_seconds > 120

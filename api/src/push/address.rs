@@ -32,7 +32,7 @@ pub(super) enum Denied {
     Private,
     #[error("its address is public, so the URL must use https")]
     NeedsTls,
-    #[error("its address is that of a listener of the cluster, and a queue may not push to its own cluster")]
+    #[error("its address belongs to a listener of the cluster, and a queue may not push to its own cluster")]
     OwnListener,
 }
 

@@ -102,8 +102,7 @@ pub struct LogState {
 impl LogState {
     /// Returns a placeholder with all offsets at 0, for a partition whose leader in `epoch` is gone.
     ///
-    /// The placeholder's [`Generation`] differs from that of any real state, so the two are never taken for the same
-    /// version of the log.
+    /// No real state has the placeholder's [`Generation`], so the two are never taken for the same version of the log.
     pub fn unknown(epoch: LeaderEpoch) -> Self {
         let zero = Offset::ZERO;
         Self {

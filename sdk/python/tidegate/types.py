@@ -4,20 +4,21 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
 
 class AcceptedNode(TypedDict):
-    'A node that has joined the cluster.'
+    """A node that has joined the cluster."""
 
     node_id: int
 
 
 class AccountExport(TypedDict):
-    'A consistent snapshot of all accounts (users, keys, tokens, ACLs and quotas), for a backup.'
+    """A consistent snapshot of all accounts (users, keys, tokens, ACLs and quotas), for a backup."""
 
     entries: list[str]
     export_id: str
 
 
 class AccountImport(TypedDict):
-    "A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive range of them."
+    """A request to restore accounts from a backup. It carries all of an account export's `entries`, or a consecutive
+    range of them."""
 
     entries: list[str]
     export_id: str
@@ -26,14 +27,14 @@ class AccountImport(TypedDict):
 
 
 class AckResult(TypedDict):
-    'The result of one acknowledgement.'
+    """The result of one acknowledgement."""
 
     outcome: str
     receipt: str
 
 
 class Acl(TypedDict):
-    'An access control rule. An operation is allowed if an ACL allows it and none denies it.'
+    """An access control rule. An operation is allowed if an ACL allows it and none denies it."""
 
     host: NotRequired[str]
     name: NotRequired[str]
@@ -45,14 +46,14 @@ class Acl(TypedDict):
 
 
 class AclChanges(TypedDict):
-    'The ACLs that a request changed.'
+    """The ACLs that a request changed."""
 
     added: list["AclDetail"]
     removed: list["AclDetail"]
 
 
 class AclCheck(TypedDict):
-    'A permission to check.'
+    """A permission to check."""
 
     groups: NotRequired[list[str]]
     host: NotRequired[str]
@@ -63,7 +64,7 @@ class AclCheck(TypedDict):
 
 
 class AclDecision(TypedDict):
-    'Whether an operation is allowed, and why.'
+    """Whether an operation is allowed, and why."""
 
     acls: list["AclDetail"]
     allowed: bool
@@ -72,7 +73,7 @@ class AclDecision(TypedDict):
 
 
 class AclDetail(TypedDict):
-    'An ACL in a response.'
+    """An ACL in a response."""
 
     host: str
     name: str
@@ -84,20 +85,20 @@ class AclDetail(TypedDict):
 
 
 class AclPage(TypedDict):
-    'A page of ACLs, ordered by principal.'
+    """A page of ACLs, ordered by principal."""
 
     items: list["AclDetail"]
     next_page_token: NotRequired[str]
 
 
 class AddNode(TypedDict):
-    'A node to be added.'
+    """A node to be added."""
 
     peer_address: str
 
 
 class AlterAcls(TypedDict):
-    'Changes to ACLs, at most 1,000 in total.'
+    """Changes to ACLs, at most 1,000 in total."""
 
     add: NotRequired[list["Acl"]]
     grant: NotRequired[list["Grant"]]
@@ -106,14 +107,14 @@ class AlterAcls(TypedDict):
 
 
 class AlterClusterConfig(TypedDict):
-    "A change to the cluster's configs."
+    """A change to the cluster's configs."""
 
     config: NotRequired[dict[str, str | None]]
     reset: NotRequired[list[str]]
 
 
 class AlterTopic(TypedDict):
-    'A change to a topic.'
+    """A change to a topic."""
 
     config: NotRequired[dict[str, str | None]]
     partitions: NotRequired[int]
@@ -121,7 +122,8 @@ class AlterTopic(TypedDict):
 
 
 class BackoffRequest(TypedDict):
-    'How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000.'
+    """How long a record waits before it is retried after a failure. Random jitter adds up to 20%. For a queue that is
+    created with `push`, the defaults are `first_ms` 5000, `factor` 4 and `max_ms` 86400000."""
 
     factor: NotRequired[float]
     first_ms: NotRequired[int]
@@ -129,7 +131,7 @@ class BackoffRequest(TypedDict):
 
 
 class BatchesResponse(TypedDict):
-    'The offsets of the written batches.'
+    """The offsets of the written batches."""
 
     base_offset: NotRequired[int]
     durability: str
@@ -137,7 +139,7 @@ class BatchesResponse(TypedDict):
 
 
 class BeginRestore(TypedDict):
-    "A topic's settings as recorded in its backup."
+    """A topic's settings as recorded in its backup."""
 
     config: NotRequired[dict[str, str]]
     partitions: int
@@ -146,7 +148,7 @@ class BeginRestore(TypedDict):
 
 
 class BeginTransaction(TypedDict):
-    'The options of a long transaction, which spans several requests.'
+    """The options of a long transaction, which spans several requests."""
 
     epoch: NotRequired[int]
     timeout_ms: NotRequired[int]
@@ -154,7 +156,7 @@ class BeginTransaction(TypedDict):
 
 
 class CallerDetail(TypedDict):
-    'The caller of a request.'
+    """The caller of a request."""
 
     expires_at: NotRequired[int]
     groups: list[str]
@@ -166,7 +168,7 @@ class CallerDetail(TypedDict):
 
 
 class ClusterChange(TypedDict):
-    "A change of a node, a topic or the cluster's configs."
+    """A change of a node, a topic or the cluster's configs."""
 
     kind: str
     node_id: NotRequired[int]
@@ -175,13 +177,13 @@ class ClusterChange(TypedDict):
 
 
 class ClusterConfig(TypedDict):
-    'The configs of the cluster.'
+    """The configs of the cluster."""
 
     config: dict[str, "ConfigValue"]
 
 
 class ClusterDetail(TypedDict):
-    'The state of the cluster.'
+    """The state of the cluster."""
 
     cluster_id: NotRequired[str]
     controller: NotRequired[int]
@@ -196,7 +198,7 @@ class ClusterDetail(TypedDict):
 
 
 class ClusterStats(TypedDict):
-    'Cluster statistics.'
+    """Cluster statistics."""
 
     changes: list["ClusterChange"]
     nodes: list["NodeStats"]
@@ -206,26 +208,26 @@ class ClusterStats(TypedDict):
 
 
 class CommitMemberOffsets(TypedDict):
-    'Offsets that a member commits.'
+    """Offsets that a member commits."""
 
     cursor: str
     offsets: list["OffsetItem"]
 
 
 class CommitOffsets(TypedDict):
-    'Offsets to commit.'
+    """Offsets to commit."""
 
     offsets: list["OffsetItem"]
 
 
 class CommitTransaction(TypedDict):
-    'A request to commit a transaction that spans several requests.'
+    """A request to commit a transaction that spans several requests."""
 
     steps: int
 
 
 class CommittedOffset(TypedDict):
-    'A committed offset.'
+    """A committed offset."""
 
     metadata: str
     next_offset: int
@@ -234,28 +236,28 @@ class CommittedOffset(TypedDict):
 
 
 class ConfigValue(TypedDict):
-    "A config's value and its source."
+    """A config's value and its source."""
 
     source: str
     value: str
 
 
 class CreateReassignment(TypedDict):
-    'A request to move partitions.'
+    """A request to move partitions."""
 
     partitions: list["WantedReplicas"]
     throttle_bytes_per_second: NotRequired[int]
 
 
 class CreateTicket(TypedDict):
-    'A request for a ticket, which is a credential that can be put in the URL of a GET request to one path.'
+    """A request for a ticket, which is a credential that can be put in the URL of a GET request to one path."""
 
     path: str
     reusable: NotRequired[bool]
 
 
 class CreateToken(TypedDict):
-    'A token or an API key to create.'
+    """A token or an API key to create."""
 
     can_mint: NotRequired[bool]
     expires_in_ms: NotRequired[int]
@@ -265,7 +267,7 @@ class CreateToken(TypedDict):
 
 
 class CreateTopic(TypedDict):
-    'The topic to create.'
+    """The topic to create."""
 
     config: NotRequired[dict[str, str]]
     name: str
@@ -277,20 +279,20 @@ DeadLetterOffset: TypeAlias = int
 
 
 class DeadLetterRequest(TypedDict):
-    'Selects dead letters by their offsets in the dead-letter topic. An empty or missing body selects all of them.'
+    """Selects dead letters by their offsets in the dead-letter topic. An empty or missing body selects all of them."""
 
     before_offset: NotRequired[int]
     offsets: NotRequired[list["DeadLetterOffset"]]
 
 
 class DeadLettersChosen(TypedDict):
-    'The response to a request that redrives (delivers again) or discards dead letters.'
+    """The response to a request that redrives (delivers again) or discards dead letters."""
 
     count: int
 
 
 class ElectLeaders(TypedDict):
-    'A request to elect partition leaders.'
+    """A request to elect partition leaders."""
 
     kind: "ElectionKind"
     partitions: NotRequired[list["ElectionPartition"]]
@@ -300,14 +302,14 @@ ElectionKind: TypeAlias = Literal["preferred", "unclean"]
 
 
 class ElectionPartition(TypedDict):
-    'A partition for which to elect a leader.'
+    """A partition for which to elect a leader."""
 
     partition: int
     topic: str
 
 
 class ElectionResult(TypedDict):
-    'The result of an election for one partition.'
+    """The result of an election for one partition."""
 
     leader: NotRequired[int]
     partition: int
@@ -316,13 +318,14 @@ class ElectionResult(TypedDict):
 
 
 class ElectionResults(TypedDict):
-    'The results of elections.'
+    """The results of elections."""
 
     partitions: list["ElectionResult"]
 
 
 class EnsureTopic(TypedDict):
-    'The settings with which to create the topic. If the topic already exists, it must match the settings that are given.'
+    """The settings with which to create the topic. If the topic already exists, it must match the settings that are
+    given."""
 
     config: NotRequired[dict[str, str]]
     partitions: NotRequired[int]
@@ -330,7 +333,8 @@ class EnsureTopic(TypedDict):
 
 
 class ExecuteTransaction(TypedDict):
-    'A transaction in a single request. It contains records, group offsets, queue acknowledgements, or a combination.'
+    """A transaction in a single request. It contains records, group offsets, queue acknowledgements, or a
+    combination."""
 
     epoch: NotRequired[int]
     group: NotRequired["TransactionGroup"]
@@ -341,14 +345,14 @@ class ExecuteTransaction(TypedDict):
 
 
 class ExtendItem(TypedDict):
-    "A request to extend a queue record's lease, because the worker needs more time."
+    """A request to extend a queue record's lease, because the worker needs more time."""
 
     lease_ms: NotRequired[int]
     receipt: str
 
 
 class FailedLoginsItem(TypedDict):
-    'The failed logins from one address.'
+    """The failed logins from one address."""
 
     address: str
     failures: int
@@ -357,13 +361,13 @@ class FailedLoginsItem(TypedDict):
 
 
 class FailedLoginsList(TypedDict):
-    'The addresses with recent failed logins.'
+    """The addresses with recent failed logins."""
 
     items: list["FailedLoginsItem"]
 
 
 class FaultDetail(TypedDict):
-    'A health problem of a partition or a node, such as a missing leader or a full disk.'
+    """A health problem of a partition or a node, such as a missing leader or a full disk."""
 
     advice: str
     code: str
@@ -375,7 +379,7 @@ class FaultDetail(TypedDict):
 
 
 class FetchPartitions(TypedDict):
-    'The partitions to read, and how much to return.'
+    """The partitions to read, and how much to return."""
 
     contains: NotRequired[str]
     encoding: NotRequired[str]
@@ -394,7 +398,7 @@ class FetchPartitions(TypedDict):
 
 
 class FetchResponse(TypedDict):
-    'Records of one partition, and the offset for the next request.'
+    """Records of one partition, and the offset for the next request."""
 
     caught_up: bool
     filter_errors: NotRequired[int]
@@ -409,7 +413,7 @@ class FetchResponse(TypedDict):
 
 
 class FetchedHeader(TypedDict):
-    'A header of a stored record. If `value` and `base64` are absent, the header has no value.'
+    """A header of a stored record. If `value` and `base64` are absent, the header has no value."""
 
     base64: NotRequired[str]
     name: str
@@ -417,7 +421,7 @@ class FetchedHeader(TypedDict):
 
 
 class FetchedPartitions(TypedDict):
-    'Records of several partitions, and the offsets for the next request.'
+    """Records of several partitions, and the offsets for the next request."""
 
     caught_up: bool
     filter_errors: NotRequired[int]
@@ -429,7 +433,8 @@ class FetchedPartitions(TypedDict):
 
 
 class FetchedRecord(TypedDict):
-    'A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or `omitted` if it is too large for a live stream.'
+    """A record returned by a read. It has exactly one of the fields `value`, `text`, `base64` and `tombstone`, or
+    `omitted` if it is too large for a live stream."""
 
     base64: NotRequired[str]
     headers: NotRequired[list["FetchedHeader"]]
@@ -446,13 +451,14 @@ class FetchedRecord(TypedDict):
 
 
 class FinishRestore(TypedDict):
-    'A request to finish a restore.'
+    """A request to finish a restore."""
 
     history: str
 
 
 class Grant(TypedDict):
-    'A predefined set of ACLs (a template) for a common kind of client, such as a producer, applied to one principal.'
+    """A predefined set of ACLs (a template) for a common kind of client, such as a producer, applied to one
+    principal."""
 
     group: NotRequired["NameOrPrefix"]
     host: NotRequired[str]
@@ -462,7 +468,7 @@ class Grant(TypedDict):
 
 
 class GroupDetail(TypedDict):
-    'A consumer group, with its members and its lag.'
+    """A consumer group, with its members and its lag."""
 
     epoch: int
     group_id: str
@@ -474,7 +480,7 @@ class GroupDetail(TypedDict):
 
 
 class GroupHistory(TypedDict):
-    "The lag and the rates of a group in the last hour, or since the node's start."
+    """The lag and the rates of a group in the last hour, or since the node's start."""
 
     current: "GroupRates"
     interval_ms: int
@@ -483,7 +489,7 @@ class GroupHistory(TypedDict):
 
 
 class GroupItem(TypedDict):
-    'A group in a list.'
+    """A group in a list."""
 
     group_id: str
     member_count: int
@@ -492,7 +498,7 @@ class GroupItem(TypedDict):
 
 
 class GroupLag(TypedDict):
-    "A group's lag."
+    """A group's lag."""
 
     partitions: list["GroupPartition"]
     records: int
@@ -501,7 +507,7 @@ class GroupLag(TypedDict):
 
 
 class GroupMemberItem(TypedDict):
-    'A member of a group.'
+    """A member of a group."""
 
     assignment: list["PartitionName"]
     assignor: str
@@ -515,19 +521,19 @@ class GroupMemberItem(TypedDict):
 
 
 class GroupOffsets(TypedDict):
-    'The committed offsets of a group. This object can be sent unchanged to `commitOffsets`.'
+    """The committed offsets of a group. This object can be sent unchanged to `commitOffsets`."""
 
     offsets: list["CommittedOffset"]
 
 
 class GroupPage(TypedDict):
-    'A list of consumer groups.'
+    """A list of consumer groups."""
 
     items: list["GroupItem"]
 
 
 class GroupPartition(TypedDict):
-    "A group's committed offset and lag in one partition."
+    """A group's committed offset and lag in one partition."""
 
     lag_records: NotRequired[int]
     lag_seconds: NotRequired[float]
@@ -540,7 +546,7 @@ class GroupPartition(TypedDict):
 
 
 class GroupRates(TypedDict):
-    'How fast a group reads and its partitions grow, in offsets per second.'
+    """How fast a group reads and its partitions grow, in offsets per second."""
 
     lag_records: NotRequired[int]
     read: float
@@ -549,7 +555,7 @@ class GroupRates(TypedDict):
 
 
 class GroupStatsItem(TypedDict):
-    'A group with its statistics, across all of its topics.'
+    """A group with its statistics, across all of its topics."""
 
     current: "GroupRates"
     group_id: str
@@ -564,14 +570,14 @@ class GroupStatsItem(TypedDict):
 
 
 class GroupStatsPage(TypedDict):
-    'A page of groups with their statistics.'
+    """A page of groups with their statistics."""
 
     items: list["GroupStatsItem"]
     total: int
 
 
 class Health(TypedDict):
-    'The health of the cluster or of a topic.'
+    """The health of the cluster or of a topic."""
 
     fault_count: int
     faults: list["FaultDetail"]
@@ -579,14 +585,14 @@ class Health(TypedDict):
 
 
 class HealthReport(TypedDict):
-    'The state of the node.'
+    """The state of the node."""
 
     health: NotRequired["Health"]
     status: str
 
 
 class Heartbeat(TypedDict):
-    'A heartbeat from a group member.'
+    """A heartbeat from a group member."""
 
     ack: NotRequired[bool]
     cursor: str
@@ -594,35 +600,36 @@ class Heartbeat(TypedDict):
 
 
 class HistoryEpoch(TypedDict):
-    'A past leader epoch and the offset at which it ended.'
+    """A past leader epoch and the offset at which it ended."""
 
     end_offset: int
     leader_epoch: int
 
 
 class HistoryHole(TypedDict):
-    'A range of offsets whose records were deleted before a backup could copy them.'
+    """A range of offsets whose records were deleted before a backup could copy them."""
 
     from_offset: int
     to_offset: int
 
 
 class HistoryLog(TypedDict):
-    'One incarnation of a topic, from its creation to its deletion.'
+    """One incarnation of a topic, from its creation to its deletion."""
 
     log_id: str
     partitions: list["HistoryPartition"]
 
 
 class HistoryPartition(TypedDict):
-    "A partition's end offset and leader epochs in one incarnation of a topic."
+    """A partition's end offset and leader epochs in one incarnation of a topic."""
 
     end_offset: int
     epochs: list["HistoryEpoch"]
 
 
 class ImportQueue(TypedDict):
-    "A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed partitions."
+    """A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed
+    partitions."""
 
     data: str
     import_id: int
@@ -631,7 +638,7 @@ class ImportQueue(TypedDict):
 
 
 class ImportQueueSource(TypedDict):
-    'A partition whose state an import replaces.'
+    """A partition whose state an import replaces."""
 
     index: int
     partition: int
@@ -639,7 +646,7 @@ class ImportQueueSource(TypedDict):
 
 
 class JoinGroup(TypedDict):
-    "A request to join a consumer group, with the member's subscription and settings."
+    """A request to join a consumer group, with the member's subscription and settings."""
 
     assignor: NotRequired[str]
     client_id: NotRequired[str]
@@ -656,7 +663,7 @@ class JoinGroup(TypedDict):
 
 
 class KafkaRestOffset(TypedDict):
-    "One record's result in a Kafka REST proxy produce response: its partition and offset, or an error."
+    """One record's result in a Kafka REST proxy produce response: its partition and offset, or an error."""
 
     error: Any
     error_code: Any
@@ -665,21 +672,21 @@ class KafkaRestOffset(TypedDict):
 
 
 class LastOffset(TypedDict):
-    'The last record that a stream wrote to a partition.'
+    """The last record that a stream wrote to a partition."""
 
     offset: NotRequired[int]
     partition: int
 
 
 class LeaveGroup(TypedDict):
-    'A request to leave a group.'
+    """A request to leave a group."""
 
     cursor: NotRequired[str]
     keep_partitions: NotRequired[bool]
 
 
 class LimitsResponse(TypedDict):
-    'The limits of a node. Later versions may add limits.'
+    """The limits of a node. Later versions may add limits."""
 
     batch_bytes_default: int
     body_bytes: int
@@ -707,7 +714,7 @@ class LimitsResponse(TypedDict):
 
 
 class MemberState(TypedDict):
-    'A member of a group.'
+    """A member of a group."""
 
     assignment: list["PartitionPosition"]
     cursor: str
@@ -729,7 +736,7 @@ MovingPartition = TypedDict("MovingPartition", {
 
 
 class NackItem(TypedDict):
-    'A negative acknowledgement: the worker failed to process this queue record.'
+    """A negative acknowledgement: the worker failed to process this queue record."""
 
     delay_ms: NotRequired[int]
     error: NotRequired[str]
@@ -737,14 +744,14 @@ class NackItem(TypedDict):
 
 
 class NameOrPrefix(TypedDict):
-    'Matches one name, or all names with a prefix. Specify exactly one field. There are no wildcard characters.'
+    """Matches one name, or all names with a prefix. Specify exactly one field. There are no wildcard characters."""
 
     name: NotRequired[str]
     prefix: NotRequired[str]
 
 
 class NodeDetail(TypedDict):
-    'A node of the cluster.'
+    """A node of the cluster."""
 
     client_address: str
     kafka_address: NotRequired[str]
@@ -758,13 +765,13 @@ class NodeDetail(TypedDict):
 
 
 class NodeList(TypedDict):
-    'All nodes of the cluster.'
+    """All nodes of the cluster."""
 
     items: list["NodeDetail"]
 
 
 class NodeStats(TypedDict):
-    "A node's statistics."
+    """A node's statistics."""
 
     disk_free_bytes: NotRequired[int]
     disk_total_bytes: NotRequired[int]
@@ -775,7 +782,7 @@ class NodeStats(TypedDict):
 
 
 class NodeVersions(TypedDict):
-    "A node's release and the cluster versions that it supports, as of the node's last start."
+    """A node's release and the cluster versions that it supports, as of the node's last start."""
 
     max_version: int
     min_version: int
@@ -784,7 +791,7 @@ class NodeVersions(TypedDict):
 
 
 class OffsetItem(TypedDict):
-    'An offset to commit.'
+    """An offset to commit."""
 
     expected_next_offset: NotRequired[int]
     leader_epoch: NotRequired[int]
@@ -795,7 +802,7 @@ class OffsetItem(TypedDict):
 
 
 class OmittedRecord(TypedDict):
-    'In a live stream, this replaces the key, value and headers of a record that is too large for a message.'
+    """In a live stream, this replaces the key, value and headers of a record that is too large for a message."""
 
     bytes: int
     href: str
@@ -805,7 +812,7 @@ OpenApiDocument: TypeAlias = Any
 
 
 class PartitionDetail(TypedDict):
-    'A partition of a topic.'
+    """A partition of a topic."""
 
     earliest_offset: NotRequired[int]
     in_sync_replicas: list[int]
@@ -821,14 +828,14 @@ class PartitionDetail(TypedDict):
 
 
 class PartitionName(TypedDict):
-    'A partition of a topic.'
+    """A partition of a topic."""
 
     partition: int
     topic: str
 
 
 class PartitionOffsets(TypedDict):
-    "A partition's offsets."
+    """A partition's offsets."""
 
     earliest_offset: int
     end_unknown: NotRequired[bool]
@@ -842,7 +849,7 @@ class PartitionOffsets(TypedDict):
 
 
 class PartitionPosition(TypedDict):
-    'A position in a partition.'
+    """A position in a partition."""
 
     next_offset: int
     partition: int
@@ -850,7 +857,8 @@ class PartitionPosition(TypedDict):
 
 
 class PartitionStart(TypedDict):
-    'Where to begin in a partition. At most one of `next_offset` and `at` is given; the default is `"at": "earliest"`.'
+    """Where to begin in a partition. At most one of `next_offset` and `at` is given; the default is `\"at\":
+    \"earliest\"`."""
 
     at: NotRequired[str]
     next_offset: NotRequired[int]
@@ -859,33 +867,33 @@ class PartitionStart(TypedDict):
 
 
 class PartitionTrimmed(TypedDict):
-    "The partition's earliest offset after a trim."
+    """The partition's earliest offset after a trim."""
 
     earliest_offset: int
 
 
 class PatternDetail(TypedDict):
-    'Matches one name, or all names with a prefix. Exactly one field is present. There are no wildcard characters.'
+    """Matches one name, or all names with a prefix. Exactly one field is present. There are no wildcard characters."""
 
     name: NotRequired[str]
     prefix: NotRequired[str]
 
 
 class PausedPartition(TypedDict):
-    'A partition from which a poll should return no records.'
+    """A partition from which a poll should return no records."""
 
     partition: int
     topic: str
 
 
 class PeekedRecords(TypedDict):
-    "The response to a peek, which shows a queue's records without leasing them."
+    """The response to a peek, which shows a queue's records without leasing them."""
 
     records: list["QueuedRecord"]
 
 
 class PlannedOffset(TypedDict):
-    "One partition's committed offset before and after a reset."
+    """One partition's committed offset before and after a reset."""
 
     expected_next_offset: NotRequired[int]
     next_offset: int
@@ -894,7 +902,7 @@ class PlannedOffset(TypedDict):
 
 
 class PollGroup(TypedDict):
-    "A group member's request for its next records."
+    """A group member's request for its next records."""
 
     ack: NotRequired[bool]
     contains: NotRequired[str]
@@ -914,7 +922,7 @@ class PollGroup(TypedDict):
 
 
 class PollResponse(TypedDict):
-    'Records for a member of a group.'
+    """Records for a member of a group."""
 
     assignment: list["PartitionPosition"]
     cursor: str
@@ -928,7 +936,8 @@ class PollResponse(TypedDict):
 
 
 class Problem(TypedDict):
-    'The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may add fields.'
+    """The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may
+    add fields."""
 
     actual: NotRequired[int]
     assignor: NotRequired[str]
@@ -993,7 +1002,7 @@ class Problem(TypedDict):
 
 
 class ProblemItem(TypedDict):
-    'One validation error in a request.'
+    """One validation error in a request."""
 
     code: str
     detail: str
@@ -1002,7 +1011,7 @@ class ProblemItem(TypedDict):
 
 
 class ProduceRecord(TypedDict):
-    'A record to write, with exactly one of `value`, `text`, `base64` and `tombstone`.'
+    """A record to write, with exactly one of `value`, `text`, `base64` and `tombstone`."""
 
     base64: NotRequired[str]
     delay_ms: NotRequired[int]
@@ -1020,20 +1029,20 @@ class ProduceRecord(TypedDict):
 
 
 class ProduceRequest(TypedDict):
-    'The records to write. If one is invalid, none is written.'
+    """The records to write. If one is invalid, none is written."""
 
     records: list["ProduceRecord"]
 
 
 class ProduceResponse(TypedDict):
-    'The result of a produce.'
+    """The result of a produce."""
 
     durability: str
     results: list["ProduceResult"]
 
 
 class ProduceResult(TypedDict):
-    'The position of a written record.'
+    """The position of a written record."""
 
     offset: NotRequired[int]
     partition: int
@@ -1041,14 +1050,14 @@ class ProduceResult(TypedDict):
 
 
 class ProducedPart(TypedDict):
-    "The offsets written for one entry of a transaction's `produce` list."
+    """The offsets written for one entry of a transaction's `produce` list."""
 
     results: list["ProduceResult"]
     topic: str
 
 
 class Producer(TypedDict):
-    "A producer's id and epoch."
+    """A producer's id and epoch."""
 
     epoch: int
     name: NotRequired[str]
@@ -1056,7 +1065,7 @@ class Producer(TypedDict):
 
 
 class ProducerName(TypedDict):
-    'A producer name to which `bindProducer` has assigned a producer id.'
+    """A producer name to which `bindProducer` has assigned a producer id."""
 
     epoch: int
     name: str
@@ -1064,7 +1073,7 @@ class ProducerName(TypedDict):
 
 
 class ProducerNamePage(TypedDict):
-    'A page of producer names.'
+    """A page of producer names."""
 
     items: list["ProducerName"]
     next_page_token: NotRequired[str]
@@ -1080,7 +1089,8 @@ ProposedMove = TypedDict("ProposedMove", {
 
 
 class PushRequest(TypedDict):
-    'An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the whole object. Setting it requires `alter_configs` on the queue.'
+    """An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the
+    whole object. Setting it requires `alter_configs` on the queue."""
 
     concurrency: NotRequired[int]
     format: NotRequired[str]
@@ -1090,7 +1100,7 @@ class PushRequest(TypedDict):
 
 
 class PushResult(TypedDict):
-    "The result of one request to a queue's push (webhook) endpoint."
+    """The result of one request to a queue's push (webhook) endpoint."""
 
     duration_ms: int
     error: NotRequired[str]
@@ -1101,14 +1111,14 @@ class PushResult(TypedDict):
 
 
 class PutUser(TypedDict):
-    "A user's settings. Omitted fields keep their values."
+    """A user's settings. Omitted fields keep their values."""
 
     groups: NotRequired[list[str]]
     password: NotRequired[str]
 
 
 class QueueBackoff(TypedDict):
-    'How long a record waits before it is retried after a failure.'
+    """How long a record waits before it is retried after a failure."""
 
     factor: float
     first_ms: int
@@ -1116,7 +1126,7 @@ class QueueBackoff(TypedDict):
 
 
 class QueueDetail(TypedDict):
-    "A queue's settings and statistics. The settings have the same meaning as in the request that creates a queue."
+    """A queue's settings and statistics. The settings have the same meaning as in the request that creates a queue."""
 
     backoff: "QueueBackoff"
     created_at: int
@@ -1137,7 +1147,7 @@ class QueueDetail(TypedDict):
 
 
 class QueueKey(TypedDict):
-    'A record key with a backlog in the queue, and the delivery state of the first record in that backlog.'
+    """A record key with a backlog in the queue, and the delivery state of the first record in that backlog."""
 
     error: NotRequired[str]
     failures: int
@@ -1148,21 +1158,21 @@ class QueueKey(TypedDict):
 
 
 class QueueOffsetRange(TypedDict):
-    'A range of consecutive offsets.'
+    """A range of consecutive offsets."""
 
     end: int
     start: int
 
 
 class QueuePage(TypedDict):
-    'A page of queues.'
+    """A page of queues."""
 
     items: list["QueueDetail"]
     next_page_token: NotRequired[str]
 
 
 class QueuePartitionPosition(TypedDict):
-    "A queue's position in one partition."
+    """A queue's position in one partition."""
 
     next_offset: int
     open: list["QueueOffsetRange"]
@@ -1171,13 +1181,13 @@ class QueuePartitionPosition(TypedDict):
 
 
 class QueuePositions(TypedDict):
-    "A queue's progress in each partition."
+    """A queue's progress in each partition."""
 
     positions: list["QueuePartitionPosition"]
 
 
 class QueuePush(TypedDict):
-    'The webhook endpoint to which a queue pushes its records.'
+    """The webhook endpoint to which a queue pushes its records."""
 
     concurrency: int
     format: str
@@ -1187,7 +1197,8 @@ class QueuePush(TypedDict):
 
 
 class QueuePushStatus(TypedDict):
-    "The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is changed or its coordinator moves."
+    """The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is
+    changed or its coordinator moves."""
 
     attempts: list["PushResult"]
     breaker_open: bool
@@ -1195,7 +1206,7 @@ class QueuePushStatus(TypedDict):
 
 
 class QueueSeekPosition(TypedDict):
-    'The position at which a queue resumes in one partition.'
+    """The position at which a queue resumes in one partition."""
 
     next_offset: int
     open: NotRequired[list["QueueSeekRange"]]
@@ -1204,7 +1215,7 @@ class QueueSeekPosition(TypedDict):
 
 
 class QueueSeekRange(TypedDict):
-    'A range of consecutive offsets to deliver.'
+    """A range of consecutive offsets to deliver."""
 
     end: int
     start: int
@@ -1228,7 +1239,8 @@ QueueSettingsRequest = TypedDict("QueueSettingsRequest", {
 
 
 class QueueSnapshotPart(TypedDict):
-    "One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per part."
+    """One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per
+    part."""
 
     data: str
     part_count: int
@@ -1237,7 +1249,7 @@ class QueueSnapshotPart(TypedDict):
 
 
 class QueueSnapshotSource(TypedDict):
-    "A partition for which a queue's snapshot holds delivery state."
+    """A partition for which a queue's snapshot holds delivery state."""
 
     dead_letters: bool
     first_unfinished_offset: NotRequired[int]
@@ -1247,14 +1259,15 @@ class QueueSnapshotSource(TypedDict):
 
 
 class QueueStall(TypedDict):
-    'A problem that keeps a queue from reading, pushing or dead-lettering records.'
+    """A problem that keeps a queue from reading, pushing or dead-lettering records."""
 
     cause: str
     detail: str
 
 
 class QueueStatus(TypedDict):
-    "A queue's statistics. The response to a change of the queue omits them. A list of queues omits them for each queue whose coordinator did not respond."
+    """A queue's statistics. The response to a change of the queue omits them. A list of queues omits them for each
+    queue whose coordinator did not respond."""
 
     blocked: int
     dead: int
@@ -1273,7 +1286,7 @@ class QueueStatus(TypedDict):
 
 
 class QueueTotals(TypedDict):
-    'The number of records that the queue has finished since it was created, by outcome.'
+    """The number of records that the queue has finished since it was created, by outcome."""
 
     acknowledged: int
     compacted: int
@@ -1284,7 +1297,9 @@ class QueueTotals(TypedDict):
 
 
 class QueuedRecord(TypedDict):
-    'A record of a queue. It has exactly one of the fields `value`, `text`, `base64`, `tombstone` and `omitted`; `omitted` occurs only on a WebSocket. A dead letter is shown with the topic, partition, offset, timestamp and id of the original record that failed.'
+    """A record of a queue. It has exactly one of the fields `value`, `text`, `base64`, `tombstone` and `omitted`;
+    `omitted` occurs only on a WebSocket. A dead letter is shown with the topic, partition, offset, timestamp and id of
+    the original record that failed."""
 
     base64: NotRequired[str]
     dead_letter_offset: NotRequired[int]
@@ -1310,7 +1325,7 @@ class QueuedRecord(TypedDict):
 
 
 class QuorumDetail(TypedDict):
-    'The metadata quorum, as one node sees it.'
+    """The metadata quorum, as one node sees it."""
 
     controller: NotRequired[int]
     members: list["QuorumMember"]
@@ -1323,7 +1338,7 @@ class QuorumDetail(TypedDict):
 
 
 class QuorumMember(TypedDict):
-    'A member of the metadata quorum.'
+    """A member of the metadata quorum."""
 
     matched_version: NotRequired[int]
     node_id: int
@@ -1332,27 +1347,28 @@ class QuorumMember(TypedDict):
 
 
 class Quota(TypedDict):
-    "A user's rate limits, which apply to all of the user's credentials combined."
+    """A user's rate limits, which apply to all of the user's credentials combined."""
 
     principal: str
     rate: "Rate"
 
 
 class QuotaDetail(TypedDict):
-    "A user's quota (rate limits)."
+    """A user's quota (rate limits)."""
 
     principal: str
     rate: "RateDetail"
 
 
 class QuotaList(TypedDict):
-    'All quotas, ordered by principal.'
+    """All quotas, ordered by principal."""
 
     items: list["QuotaDetail"]
 
 
 class Rate(TypedDict):
-    'Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one second.'
+    """Rate limits, enforced separately on each node. An omitted field means no limit. Each rate allows a burst of one
+    second."""
 
     bytes_in_per_second: NotRequired[int]
     bytes_out_per_second: NotRequired[int]
@@ -1361,7 +1377,8 @@ class Rate(TypedDict):
 
 
 class RateDetail(TypedDict):
-    'Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one second.'
+    """Rate limits, enforced separately on each node. An absent field means no limit. Each rate allows a burst of one
+    second."""
 
     bytes_in_per_second: NotRequired[int]
     bytes_out_per_second: NotRequired[int]
@@ -1370,7 +1387,7 @@ class RateDetail(TypedDict):
 
 
 class ReassignmentDetail(TypedDict):
-    'A reassignment and its progress.'
+    """A reassignment and its progress."""
 
     moving: list["MovingPartition"]
     partition_count: int
@@ -1380,7 +1397,7 @@ class ReassignmentDetail(TypedDict):
 
 
 class ReassignmentGoal(TypedDict):
-    'A request for a reassignment plan: which topics to balance across which brokers.'
+    """A request for a reassignment plan: which topics to balance across which brokers."""
 
     min_replication_factor: NotRequired[int]
     nodes: NotRequired[list[int]]
@@ -1388,19 +1405,19 @@ class ReassignmentGoal(TypedDict):
 
 
 class ReassignmentList(TypedDict):
-    'A list of reassignments.'
+    """A list of reassignments."""
 
     items: list["ReassignmentDetail"]
 
 
 class ReassignmentPlan(TypedDict):
-    'A proposed reassignment: the partition moves that would balance the requested topics.'
+    """A proposed reassignment: the partition moves that would balance the requested topics."""
 
     partitions: list["ProposedMove"]
 
 
 class ReceiveRecords(TypedDict):
-    "A worker's request for records. The body can be left out."
+    """A worker's request for records. The body can be left out."""
 
     ack: NotRequired[list[str]]
     encoding: NotRequired[str]
@@ -1413,7 +1430,7 @@ class ReceiveRecords(TypedDict):
 
 
 class ReceivedRecords(TypedDict):
-    'Records that are leased to the worker.'
+    """Records that are leased to the worker."""
 
     lease_ms: int
     records: list["QueuedRecord"]
@@ -1421,7 +1438,7 @@ class ReceivedRecords(TypedDict):
 
 
 class RecordHeader(TypedDict):
-    'A header of a record. If `value` and `base64` are absent, the header has no value.'
+    """A header of a record. If `value` and `base64` are absent, the header has no value."""
 
     base64: NotRequired[str]
     name: str
@@ -1429,7 +1446,7 @@ class RecordHeader(TypedDict):
 
 
 class RecordOutcome(TypedDict):
-    'The outcome for a record of a partly written request.'
+    """The outcome for a record of a partly written request."""
 
     index: int
     offset: NotRequired[int]
@@ -1438,14 +1455,15 @@ class RecordOutcome(TypedDict):
 
 
 class RejectItem(TypedDict):
-    'A rejection: this queue record can never be processed, so it becomes a dead letter without further retries.'
+    """A rejection: this queue record can never be processed, so it becomes a dead letter without further retries."""
 
     error: NotRequired[str]
     receipt: str
 
 
 class RemovedRecords(TypedDict):
-    "Describes what is missing from the middle of a partition's log: offset ranges that a backup lacked, and tombstones that compaction removed."
+    """Describes what is missing from the middle of a partition's log: offset ranges that a backup lacked, and
+    tombstones that compaction removed."""
 
     holes: list["HistoryHole"]
     partition: int
@@ -1453,13 +1471,14 @@ class RemovedRecords(TypedDict):
 
 
 class ReplaceNode(TypedDict):
-    'A request to replace a node whose data directory is lost.'
+    """A request to replace a node whose data directory is lost."""
 
     peer_address: NotRequired[str]
 
 
 class ResetOffsets(TypedDict):
-    'The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset that is out of range is clamped to the start or the end of the partition.'
+    """The position to reset a group to. Specify exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An
+    offset that is out of range is clamped to the start or the end of the partition."""
 
     at: NotRequired[str]
     dry_run: NotRequired[bool]
@@ -1471,21 +1490,21 @@ class ResetOffsets(TypedDict):
 
 
 class ResetPlan(TypedDict):
-    "A group's offsets before and after a reset."
+    """A group's offsets before and after a reset."""
 
     applied: bool
     offsets: list["PlannedOffset"]
 
 
 class Revocation(TypedDict):
-    'The queues and transactions that were affected by revoking a credential.'
+    """The queues and transactions that were affected by revoking a credential."""
 
     aborted_transactions: NotRequired[list[str]]
     stalled_queues: list[str]
 
 
 class ScopeDetail(TypedDict):
-    "Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal."
+    """Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal."""
 
     actions: list[str]
     cluster: NotRequired[bool]
@@ -1497,7 +1516,7 @@ class ScopeDetail(TypedDict):
 
 
 class SearchPage(TypedDict):
-    'Matching records, and the progress of the search.'
+    """Matching records, and the progress of the search."""
 
     filter_errors: int
     key_partition: NotRequired[int]
@@ -1508,7 +1527,7 @@ class SearchPage(TypedDict):
 
 
 class SearchRange(TypedDict):
-    'The offsets to search in a partition.'
+    """The offsets to search in a partition."""
 
     from_offset: NotRequired[int]
     partition: int
@@ -1516,7 +1535,7 @@ class SearchRange(TypedDict):
 
 
 class SearchTopic(TypedDict):
-    'What to search for. All given conditions must hold.'
+    """What to search for. All given conditions must hold."""
 
     contains: NotRequired[str]
     encoding: NotRequired[str]
@@ -1536,7 +1555,7 @@ class SearchTopic(TypedDict):
 
 
 class SeekPosition(TypedDict):
-    'The offset from which a member continues in a partition.'
+    """The offset from which a member continues in a partition."""
 
     next_offset: int
     partition: int
@@ -1544,7 +1563,7 @@ class SeekPosition(TypedDict):
 
 
 class SeekQueue(TypedDict):
-    'The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`.'
+    """The position to seek a queue to. Specify exactly one of `to`, `timestamp` and `positions`."""
 
     positions: NotRequired[list["QueueSeekPosition"]]
     timestamp: NotRequired[int]
@@ -1553,7 +1572,7 @@ class SeekQueue(TypedDict):
 
 
 class SettleRecords(TypedDict):
-    'Acknowledgements for delivered records. They are applied in the order of these fields.'
+    """Acknowledgements for delivered records. They are applied in the order of these fields."""
 
     ack: NotRequired[list[str]]
     extend: NotRequired[list["ExtendItem"]]
@@ -1563,20 +1582,21 @@ class SettleRecords(TypedDict):
 
 
 class SettledRecords(TypedDict):
-    'The results of the acknowledgements.'
+    """The results of the acknowledgements."""
 
     results: list["AckResult"]
 
 
 class SignInMethods(TypedDict):
-    'The available sign-in methods, in addition to tokens.'
+    """The available sign-in methods, in addition to tokens."""
 
     password: bool
     providers: list["SignInProvider"]
 
 
 class SignInProvider(TypedDict):
-    'An OpenID provider. A web page obtains an access token from the provider, using the authorization code flow with PKCE (RFC 7636), and sends that token to `createSession`.'
+    """An OpenID provider. A web page obtains an access token from the provider, using the authorization code flow with
+    PKCE (RFC 7636), and sends that token to `createSession`."""
 
     client_id: str
     issuer: str
@@ -1585,13 +1605,13 @@ class SignInProvider(TypedDict):
 
 
 class SigningSecret(TypedDict):
-    "A newly generated secret for signing a queue's webhook requests."
+    """A newly generated secret for signing a queue's webhook requests."""
 
     signing_secret: str
 
 
 class SkippedRecords(TypedDict):
-    'A gap in a partition, caused by retention, truncation or compaction.'
+    """A gap in a partition, caused by retention, truncation or compaction."""
 
     from_offset: int
     partition: int
@@ -1601,27 +1621,28 @@ class SkippedRecords(TypedDict):
 
 
 class StepWritten(TypedDict):
-    'The response to one write request (step) of an open transaction. Its records become visible only after the commit.'
+    """The response to one write request (step) of an open transaction. Its records become visible only after the
+    commit."""
 
     produced: list["ProducedPart"]
 
 
 class StreamResponse(TypedDict):
-    'The result of a streamed produce request.'
+    """The result of a streamed produce request."""
 
     committed_records: int
     last: list["LastOffset"]
 
 
 class Ticket(TypedDict):
-    'A credential that can be put in the URL of a GET request to one path.'
+    """A credential that can be put in the URL of a GET request to one path."""
 
     expires_at: int
     ticket: str
 
 
 class TokenDetail(TypedDict):
-    'A token or an API key.'
+    """A token or an API key."""
 
     can_mint: bool
     created_at: int
@@ -1637,14 +1658,14 @@ class TokenDetail(TypedDict):
 
 
 class TokenPage(TypedDict):
-    'A page of tokens and keys, ordered by id.'
+    """A page of tokens and keys, ordered by id."""
 
     items: list["TokenDetail"]
     next_page_token: NotRequired[str]
 
 
 class TokenScope(TypedDict):
-    "Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal."
+    """Restricts a token. An operation must be allowed by both the scope and the ACLs of the token's principal."""
 
     actions: list[str]
     cluster: NotRequired[bool]
@@ -1656,7 +1677,7 @@ class TokenScope(TypedDict):
 
 
 class TokenWrites(TypedDict):
-    'Constraints on every record that a token writes.'
+    """Constraints on every record that a token writes."""
 
     headers: NotRequired[dict[str, str]]
     key: NotRequired[str]
@@ -1664,7 +1685,7 @@ class TokenWrites(TypedDict):
 
 
 class TopicDetail(TypedDict):
-    'A topic, its partitions and all its configs.'
+    """A topic, its partitions and all its configs."""
 
     config: dict[str, "ConfigValue"]
     health: "Health"
@@ -1678,7 +1699,7 @@ class TopicDetail(TypedDict):
 
 
 class TopicDifference(TypedDict):
-    'A difference between an existing topic and the requested one.'
+    """A difference between an existing topic and the requested one."""
 
     actual: str
     pointer: str
@@ -1686,21 +1707,22 @@ class TopicDifference(TypedDict):
 
 
 class TopicHistory(TypedDict):
-    "The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore: the topic's leader epochs and missing offset ranges."
+    """The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore:
+    the topic's leader epochs and missing offset ranges."""
 
     logs: list["HistoryLog"]
     removed: list["RemovedRecords"]
 
 
 class TopicPage(TypedDict):
-    'A page of topics, ordered by name.'
+    """A page of topics, ordered by name."""
 
     items: list["TopicSummary"]
     next_page_token: NotRequired[str]
 
 
 class TopicStatsItem(TypedDict):
-    'A topic with its statistics. Partitions that are offline count as empty.'
+    """A topic with its statistics. Partitions that are offline count as empty."""
 
     group_count: int
     internal: bool
@@ -1715,14 +1737,14 @@ class TopicStatsItem(TypedDict):
 
 
 class TopicStatsPage(TypedDict):
-    'A page of topics with their statistics.'
+    """A page of topics with their statistics."""
 
     items: list["TopicStatsItem"]
     total: int
 
 
 class TopicSummary(TypedDict):
-    'A topic in a list.'
+    """A topic in a list."""
 
     internal: bool
     name: str
@@ -1731,7 +1753,7 @@ class TopicSummary(TypedDict):
 
 
 class TrafficHistory(TypedDict):
-    'Throughput over the last hour, or since the node started if that was more recent.'
+    """Throughput over the last hour, or since the node started if that was more recent."""
 
     current: "TrafficRates"
     interval_ms: int
@@ -1739,7 +1761,7 @@ class TrafficHistory(TypedDict):
 
 
 class TrafficRates(TypedDict):
-    'Throughput in records and stored bytes per second.'
+    """Throughput in records and stored bytes per second."""
 
     bytes_in: float
     bytes_out: float
@@ -1749,7 +1771,7 @@ class TrafficRates(TypedDict):
 
 
 class TransactionAborted(TypedDict):
-    'An aborted transaction.'
+    """An aborted transaction."""
 
     reason: str
     state: str
@@ -1757,14 +1779,14 @@ class TransactionAborted(TypedDict):
 
 
 class TransactionBegun(TypedDict):
-    'An open transaction.'
+    """An open transaction."""
 
     expires_at: int
     transaction_id: str
 
 
 class TransactionCommitted(TypedDict):
-    'A committed transaction.'
+    """A committed transaction."""
 
     durability: str
     produced: list["ProducedPart"]
@@ -1774,7 +1796,8 @@ class TransactionCommitted(TypedDict):
 
 
 class TransactionDetail(TypedDict):
-    "A transaction's state and what it writes to. Once the transaction has completed, `partitions` and `groups` are empty."
+    """A transaction's state and what it writes to. Once the transaction has completed, `partitions` and `groups` are
+    empty."""
 
     age_ms: int
     begun_at: int
@@ -1790,7 +1813,8 @@ class TransactionDetail(TypedDict):
 
 
 class TransactionGroup(TypedDict):
-    'The consumer group offsets that a transaction commits. A group member sends `id`, `member_id`, `from_cursor` and `cursor`. For a group without members, send `id` and `offsets`.'
+    """The consumer group offsets that a transaction commits. A group member sends `id`, `member_id`, `from_cursor` and
+    `cursor`. For a group without members, send `id` and `offsets`."""
 
     cursor: NotRequired[str]
     from_cursor: NotRequired[str]
@@ -1801,14 +1825,14 @@ class TransactionGroup(TypedDict):
 
 
 class TransactionPage(TypedDict):
-    'A page of transactions.'
+    """A page of transactions."""
 
     items: list["TransactionDetail"]
     next_page_token: NotRequired[str]
 
 
 class TransactionPart(TypedDict):
-    'The records of a transaction for one topic. Several parts can have the same topic.'
+    """The records of a transaction for one topic. Several parts can have the same topic."""
 
     expected_offset: NotRequired[int]
     partition: NotRequired[int]
@@ -1817,7 +1841,7 @@ class TransactionPart(TypedDict):
 
 
 class TransactionPartition(TypedDict):
-    'A partition that a transaction writes.'
+    """A partition that a transaction writes."""
 
     first_offset: NotRequired[int]
     partition: int
@@ -1825,27 +1849,29 @@ class TransactionPartition(TypedDict):
 
 
 class TransactionQueue(TypedDict):
-    'The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. The same error is returned if a transaction that has already committed is retried without an idempotency key.'
+    """The queue records that a transaction acknowledges. Their leases are extended until the transaction ends. If a
+    record is no longer leased to the worker, the response is 409 `lease-over` or `lease-lost`. The same error is
+    returned if a transaction that has already committed is retried without an idempotency key."""
 
     ack: list[str]
     name: str
 
 
 class TransactionalIdClaimed(TypedDict):
-    'A claimed transactional id. Pass both fields to `beginTransaction` or `executeTransaction`.'
+    """A claimed transactional id. Pass both fields to `beginTransaction` or `executeTransaction`."""
 
     epoch: int
     transactional_id: str
 
 
 class TrimPartition(TypedDict):
-    'The records to delete.'
+    """The records to delete."""
 
     before_offset: int
 
 
 class UnsearchedRange(TypedDict):
-    'The offsets of a partition that are not searched yet.'
+    """The offsets of a partition that are not searched yet."""
 
     from_offset: int
     partition: int
@@ -1853,7 +1879,8 @@ class UnsearchedRange(TypedDict):
 
 
 class UpgradePlan(TypedDict):
-    'The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each node supports.'
+    """The state of an upgrade: the cluster version (the version of the data formats in use), and the versions that each
+    node supports."""
 
     cluster_version: int
     nodes: list["NodeVersions"]
@@ -1861,7 +1888,7 @@ class UpgradePlan(TypedDict):
 
 
 class UsageItem(TypedDict):
-    "One user's usage of one resource."
+    """One user's usage of one resource."""
 
     limit: int
     principal: str
@@ -1870,13 +1897,14 @@ class UsageItem(TypedDict):
 
 
 class UsageList(TypedDict):
-    'Resource usage by user.'
+    """Resource usage by user."""
 
     items: list["UsageItem"]
 
 
 class UserDetail(TypedDict):
-    'A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate do not have to be stored in the cluster.'
+    """A user that is stored in the cluster. Users who authenticate through an identity provider or with a certificate
+    do not have to be stored in the cluster."""
 
     created_at: int
     groups: list[str]
@@ -1886,14 +1914,14 @@ class UserDetail(TypedDict):
 
 
 class UserPage(TypedDict):
-    'A page of users, ordered by name.'
+    """A page of users, ordered by name."""
 
     items: list["UserDetail"]
     next_page_token: NotRequired[str]
 
 
 class WantedReplicas(TypedDict):
-    'The target replicas of a partition.'
+    """The target replicas of a partition."""
 
     partition: int
     replicas: list[int]
@@ -1901,7 +1929,8 @@ class WantedReplicas(TypedDict):
 
 
 class WriteStep(TypedDict):
-    'One write request (step) of a multi-request transaction, with any of records, group offsets and queue acknowledgements.'
+    """One write request (step) of a multi-request transaction, with any of records, group offsets and queue
+    acknowledgements."""
 
     group: NotRequired["TransactionGroup"]
     produce: NotRequired[list["TransactionPart"]]
@@ -1909,7 +1938,7 @@ class WriteStep(TypedDict):
 
 
 class WritesDetail(TypedDict):
-    'Constraints on every record that a token writes.'
+    """Constraints on every record that a token writes."""
 
     headers: NotRequired[dict[str, str]]
     key: NotRequired[str]

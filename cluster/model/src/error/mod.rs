@@ -110,7 +110,8 @@ pub enum Error {
     /// Earlier sequence numbers of this producer are missing; nothing was written.
     #[error("expected sequence {expected} but received {received}; send the missing records first")]
     SequenceGap { expected: i32, received: i32 },
-    /// The request's producer epoch is older than the producer's current epoch; nothing was written.
+    /// The request's producer epoch is older than the current epoch, or for an HTTP transaction, differs from it;
+    /// nothing was written.
     #[error("the producer was fenced: its current epoch is {current}")]
     ProducerFenced {
         /// The producer's current epoch.
