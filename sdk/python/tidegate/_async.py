@@ -6,13 +6,14 @@ import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Self, Unpack
 
+from ._errors import TidegateError
 from ._follow import Follower, FollowOptions
 from ._group import Batch, GroupOptions, Member
 from ._producer import Delivery, Producer
 from ._records import Job, Record, RecordOptions, encode, report
 from ._transaction import Transaction, commit
 from ._transport import TokenSource, Transport
-from ._worker import Worker, WorkOptions
+from ._worker import CLOSE_IN_HANDLER, Worker, WorkOptions
 from .api import AsyncApi
 
 
@@ -30,6 +31,7 @@ class AsyncTidegate:
         self._transport = Transport(servers, token, timeout, verify)
         self._producer = Producer(self._transport)
         self._readers: set[Member | Follower] = set()
+        self._workers: set[Worker] = set()
         self.api = AsyncApi(self._transport.send)
 
     async def __aenter__(self) -> Self:
@@ -38,11 +40,14 @@ class AsyncTidegate:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> Delivery:
-        """Buffers a record to be sent in a batch. Await the returned `Delivery` to wait until it is written."""
+    def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> Delivery:
+        """Buffers a record to be sent in a batch, whether or not you await the result.
+
+        Awaiting the result waits until the record is written. Raises `queue-full` if 32 MiB of records are buffered.
+        """
         record = encode(value, options)
         if self._producer.is_full():
-            await self._producer.until_room()
+            raise TidegateError("queue-full", "the buffer is full; await flush() before producing more", retryable=True)
         return self._producer.add(asyncio.get_running_loop(), topic, record)
 
     async def flush(self) -> None:
@@ -84,7 +89,12 @@ class AsyncTidegate:
 
     async def work(self, queue: str, handler: Callable[[Job], Awaitable[object]], **options: Unpack[WorkOptions]) -> None:
         """Runs a handler for each job in a queue. If cancelled, waits for the running handlers to finish."""
-        await Worker(self._transport, self._producer, queue, handler, options).run()
+        worker = Worker(self._transport, self._producer, queue, handler, options)
+        self._workers.add(worker)
+        try:
+            await worker.run()
+        finally:
+            self._workers.discard(worker)
 
     @contextlib.asynccontextmanager
     async def transaction(self, batch: Batch | None = None) -> AsyncIterator[Transaction]:
@@ -98,9 +108,12 @@ class AsyncTidegate:
         await self._commit(transaction)
 
     async def close(self) -> None:
-        """Leaves all consumer groups, and waits until all buffered records have been written."""
+        """Leaves all consumer groups, lets running handlers finish, and waits until all records are written."""
+        if any(worker.is_in_handler() for worker in self._workers):
+            raise RuntimeError(CLOSE_IN_HANDLER)
+
         try:
-            await asyncio.gather(*map(self._end, list(self._readers)))
+            await asyncio.gather(*map(self._end, list(self._readers)), *map(Worker.close, list(self._workers)))
         finally:
             try:
                 await self._producer.close()

@@ -8,8 +8,8 @@ class TidegateError(Exception):
     """A request failed.
 
     `code` is the error code that the node returned, or one of the client's own: `unreachable`, `timeout`,
-    `unexpected-response`, `token-failed` and `closed`. `problem` holds all fields of the node's error response. If
-    `may_have_effect` is true, the request may have taken effect despite the error.
+    `unexpected-response`, `token-failed`, `queue-full` and `closed`. `problem` holds all fields of the node's error
+    response. If `may_have_effect` is true, the request may have taken effect despite the error.
     """
 
     def __init__(

@@ -8,21 +8,25 @@ import asyncio
 import contextlib
 import copy
 import json
+import os
 import threading
+import weakref
 from collections import deque
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import Future
-from typing import Any
+from contextvars import ContextVar
+from typing import Any, NamedTuple
 
 from ._errors import TidegateError
-from ._transport import Call, Transport
+from ._tasks import start_despite_cancellation
+from ._transport import Call, Transport, log
 from .api import OPERATIONS
 from .types import ProduceResult
 
 # Topics accept batches of up to 1 MiB by default.
 BATCH_BYTES = 900_000
 BATCH_RECORDS = 5_000
-# `produce` blocks while this many bytes are waiting to be written.
+# `produce` accepts no record while this many bytes are waiting to be written.
 BUFFER_BYTES = 32 << 20
 # Errors that one bad record or an oversized batch can cause. The batch is then split, so that the other records
 # succeed.
@@ -41,19 +45,49 @@ Outcome = ProduceResult | TidegateError
 class Pending:
     """A batch that has not received a response yet."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, topic: str) -> None:
         self.loop = loop
+        self.topic = topic
         self.records: list[bytes] = []
         self.bytes = 0
+        self.is_sent = False
         self.outcomes: Future[list[Outcome]] = Future()
         # One caller's cancellation must not cancel the future for the other callers.
         self.outcomes.set_running_or_notify_cancel()
         # Indexes of the records whose result the application has received or is waiting for.
         self.awaited: set[int] = set()
+        # For each record that a job's handler has produced, where its error is reported.
+        self.jobs: dict[int, Errors] = {}
 
-    def unseen_errors(self) -> list[TidegateError]:
-        outcomes = enumerate(self.outcomes.result())
-        return [it for index, it in outcomes if isinstance(it, TidegateError) and index not in self.awaited]
+
+class Failure(NamedTuple):
+    batch: Pending
+    record_index: int
+    error: TidegateError
+
+    def is_unseen(self) -> bool:
+        return self.record_index not in self.batch.awaited
+
+
+class Errors:
+    """The failed records of one job, or of the rest of the application."""
+
+    def __init__(self) -> None:
+        self.failures: list[Failure] = []
+        # The last error raised by a method other than `result`. The code that produced the record may not have seen it.
+        self.last_raised: TidegateError | None = None
+        self.has_ended = False
+
+    def raise_unseen(self) -> None:
+        errors = [failure.error for failure in self.failures if failure.is_unseen()]
+        self.failures.clear()
+        if not errors:
+            return
+
+        # Copy the error: records share one error object, and `confirm` tells each raise apart by identity.
+        self.last_raised = copy.copy(errors[0]).with_traceback(errors[0].__traceback__)
+        self.last_raised.add_note(f"This error comes from an earlier `produce` call. Failed records: {len(errors)}")
+        raise self.last_raised
 
 
 class Delivery:
@@ -93,41 +127,72 @@ class Delivery:
 class Producer:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
+        self._job: ContextVar[Errors | None] = ContextVar("tidegate job", default=None)
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._is_closed = False
+        self._reset()
+
+    def _reset(self) -> None:
+        self._process = os.getpid()
         self._lock = threading.Lock()
         # The batches that are not sent yet. A topic is listed while its task runs.
         self._waiting: dict[str, deque[Pending]] = {}
         self._pending: dict[Pending, None] = {}
         self._bytes = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        # Failed batches whose errors may not have been raised to the application yet.
-        self._failed: list[Pending] = []
-        # The last error raised by a method other than `result`. The code that produced the record may not have seen it.
-        self.last_raised: TidegateError | None = None
-        self._is_closed = False
+        # The errors of records that were produced outside a job's handler.
+        self._shared = Errors()
+        weakref.finalize(self, report_unwritten, self._pending, self._process)
+
+    @property
+    def last_raised(self) -> TidegateError | None:
+        return self._shared.last_raised
 
     def is_full(self) -> bool:
         return self._bytes >= BUFFER_BYTES
 
+    def is_in_job(self) -> bool:
+        return self._current_job() is not None
+
+    @contextlib.contextmanager
+    def job(self) -> Iterator[None]:
+        """Reports the errors of the records that the current task produces only to this task and its subtasks."""
+        errors = Errors()
+        self._job.set(errors)
+        try:
+            yield
+        finally:
+            errors.has_ended = True
+
     def add(self, loop: asyncio.AbstractEventLoop, topic: str, record: bytes) -> Delivery:
         """Buffers a record. If an earlier record failed and its error was never raised, raises that instead."""
+        if loop is not self._loop:
+            self._change_loop(loop)
+        job = self._current_job()
+
         with self._lock:
-            if self._failed and (error := self._take_error()):
-                raise error
+            if self._shared.failures or job and job.failures:
+                self._raise_unseen()
             if self._is_closed:
                 raise TidegateError("closed", "the client is closed")
+
             waiting = self._waiting.get(topic)
             if waiting is None:
-                waiting = self._waiting[topic] = deque()
-                loop.call_soon_threadsafe(self._start, topic)
+                waiting = deque()
+                loop.call_soon_threadsafe(self._start, topic, waiting)
+                self._waiting[topic] = waiting
             if not waiting or waiting[-1].bytes + len(record) > BATCH_BYTES or len(waiting[-1].records) == BATCH_RECORDS:
-                waiting.append(Pending(loop))
+                waiting.append(Pending(loop, topic))
                 self._pending[waiting[-1]] = None
 
             batch = waiting[-1]
+            index = len(batch.records)
             batch.records.append(record)
             batch.bytes += len(record)
             self._bytes += len(record)
-            return Delivery(batch, len(batch.records) - 1)
+            if job:
+                batch.jobs[index] = job
+            return Delivery(batch, index)
 
     async def until_room(self) -> None:
         while self.is_full() and (batches := self._batches()):
@@ -136,12 +201,13 @@ class Producer:
     async def flush(self) -> None:
         await self._until_answered()
         with self._lock:
-            if error := self._take_error():
-                raise error
+            self._raise_unseen()
 
     async def confirm(self, raised_before: TidegateError | None) -> None:
         """Like `flush`, but also re-raises an error that another call has raised since `raised_before`."""
         await self.flush()
+        if (job := self._current_job()) and job.last_raised:
+            raise job.last_raised
         if self.last_raised and self.last_raised is not raised_before:
             raise self.last_raised
 
@@ -149,13 +215,41 @@ class Producer:
         """Returns whether `confirm` would succeed. Any error is left for the next call to raise."""
         await self._until_answered()
         with self._lock:
-            return self.last_raised is raised_before and not any(batch.unseen_errors() for batch in self._failed)
+            job = self._current_job() or Errors()
+            has_raised = job.last_raised or self.last_raised is not raised_before
+            return not has_raised and not any(map(Failure.is_unseen, job.failures + self._shared.failures))
 
     async def close(self) -> None:
         self._is_closed = True
         await self.flush()
 
+    def _current_job(self) -> Errors | None:
+        job = self._job.get()
+        return None if job is None or job.has_ended else job
+
+    def _raise_unseen(self) -> None:
+        if job := self._current_job():
+            job.raise_unseen()
+        self._shared.raise_unseen()
+
+    def _change_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Gives up the batches of an event loop that no longer runs, because nothing would ever complete them."""
+        if self._process != os.getpid():
+            # The parent process writes these records.
+            self._reset()
+
+        with self._lock:
+            self._loop = loop
+            stranded = [batch for batch in self._pending if batch.loop is not loop and not batch.loop.is_running()]
+            for batch in stranded:
+                self._waiting.pop(batch.topic, deque()).clear()
+
+        for batch in stranded:
+            detail = "the event loop stopped before the record was written; await flush() before the loop stops"
+            self._finish(batch, [TidegateError("closed", detail, may_have_effect=batch.is_sent)] * len(batch.records))
+
     async def _until_answered(self) -> None:
+        self._change_loop(asyncio.get_running_loop())
         for batch in self._batches():
             await asyncio.wrap_future(batch.outcomes)
 
@@ -163,49 +257,50 @@ class Producer:
         with self._lock:
             return list(self._pending)
 
-    def _take_error(self) -> TidegateError | None:
-        errors = [error for batch in self._failed for error in batch.unseen_errors()]
-        self._failed.clear()
-        if not errors:
-            return None
-
-        # Copy the error: records share one error object, and `confirm` tells each raise apart by identity.
-        self.last_raised = copy.copy(errors[0]).with_traceback(errors[0].__traceback__)
-        self.last_raised.add_note(f"This error comes from an earlier `produce` call. Failed records: {len(errors)}")
-        return self.last_raised
-
-    def _start(self, topic: str) -> None:
-        task = asyncio.create_task(self._send_all(topic))
+    def _start(self, topic: str, waiting: deque[Pending]) -> None:
+        task = start_despite_cancellation(lambda: self._send_all(topic, waiting))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _send_all(self, topic: str) -> None:
+    async def _send_all(self, topic: str, waiting: deque[Pending]) -> None:
         outage = None
-        while batch := self._next_batch(topic):
+        while batch := self._next_batch(topic, waiting):
             outcomes = [outage] * len(batch.records) if outage else await self._send(topic, batch.records)
             # Fail the remaining batches too. Each would wait just as long, and writing one would break the order.
-            if isinstance(outcomes[-1], TidegateError) and outcomes[-1].retryable:
+            if outcomes and isinstance(outcomes[-1], TidegateError) and outcomes[-1].retryable:
                 outage = outcomes[-1]
+            self._finish(batch, outcomes)
 
-            batch.records = []
-            with self._lock:
-                batch.outcomes.set_result(list(outcomes))
-                if any(isinstance(outcome, TidegateError) for outcome in outcomes):
-                    self._failed.append(batch)
-                self._bytes -= batch.bytes
-                del self._pending[batch]
-
-    def _next_batch(self, topic: str) -> Pending | None:
+    def _next_batch(self, topic: str, waiting: deque[Pending]) -> Pending | None:
         with self._lock:
-            if self._waiting[topic]:
-                return self._waiting[topic].popleft()
-            del self._waiting[topic]
+            if waiting:
+                waiting[0].is_sent = True
+                return waiting.popleft()
+            if self._waiting.get(topic) is waiting:
+                del self._waiting[topic]
             return None
+
+    def _finish(self, batch: Pending, outcomes: Sequence[Outcome]) -> None:
+        failures = [Failure(batch, index, it) for index, it in enumerate(outcomes) if isinstance(it, TidegateError)]
+        with self._lock:
+            if batch.outcomes.done():
+                return
+            for failure in failures:
+                batch.jobs.get(failure.record_index, self._shared).failures.append(failure)
+            self._bytes -= batch.bytes
+            self._pending.pop(batch, None)
+            batch.records = []
+            batch.outcomes.set_result(list(outcomes))
+
+        # Log the error too, because the application may never make another call that would raise it.
+        if unseen := [failure.error for failure in failures if failure.is_unseen()]:
+            log.error("writing to %s failed for %d record(s): %s", batch.topic, len(unseen), unseen[0])
 
     async def _send(self, topic: str, records: list[bytes]) -> list[Outcome]:
         body = b'{"records":[' + b",".join(records) + b"]}"
+        call = Call(OPERATIONS["produceRecords"], {"topic": topic}, body=body, survives_cancellation=True)
         try:
-            answer = await self._transport.send(Call(OPERATIONS["produceRecords"], {"topic": topic}, body=body))
+            answer = await self._transport.send(call)
             results: list[Outcome] = answer["results"]
             if len(results) == len(records):
                 return results
@@ -216,7 +311,19 @@ class Producer:
             error = TidegateError("unexpected-response", repr(cause), may_have_effect=True)
 
         # The halves get new idempotency keys, so split only if no attempt can have written the records.
-        if error.code in CODES_OF_RECORDS and len(records) > 1 and not error.may_have_effect:
+        if may_concern_one_record(error) and len(records) > 1 and not error.may_have_effect:
             half = len(records) // 2
             return await self._send(topic, records[:half]) + await self._send(topic, records[half:])
         return [error] * len(records)
+
+
+def may_concern_one_record(error: TidegateError) -> bool:
+    # A `forbidden` error without an operation comes from a scoped token's rule for keys or headers.
+    return error.code in CODES_OF_RECORDS or error.code == "forbidden" and "operation" not in error.problem
+
+
+def report_unwritten(pending: dict[Pending, None], process: int) -> None:
+    """Runs when the program exits, or when the producer is garbage collected."""
+    count = sum(len(batch.records) for batch in list(pending))
+    if count and process == os.getpid():
+        log.error("%d record(s) may be lost, because the client was not closed or flushed", count)

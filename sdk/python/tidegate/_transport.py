@@ -1,6 +1,8 @@
 """Sends HTTP requests: adds the token, fails over between servers, and retries when that is safe."""
 
 import asyncio
+import contextlib
+import functools
 import inspect
 import json
 import logging
@@ -16,10 +18,13 @@ from urllib.parse import quote
 import httpx
 
 from ._errors import TidegateError
+from ._tasks import Stopwatch, despite_cancellation, ignore_cancellation
 
 log = logging.getLogger("tidegate")
 T = TypeVar("T")
 TokenSource = str | Callable[[], str] | Callable[[], Awaitable[str]]
+# Starts the timeout of one attempt.
+Limit = Callable[[], contextlib.AbstractAsyncContextManager[object]]
 
 # A node remembers an Idempotency-Key for twice as long.
 TIMEOUT_MAX = 300.0
@@ -53,6 +58,8 @@ class Call:
     # JSON, or bytes that are sent as they are.
     body: Any = None
     answer_seconds: float = ANSWER_SECONDS
+    # Whether a cancellation of the task fails only the current attempt. Closing the transport still ends the call.
+    survives_cancellation: bool = False
 
     def wait(self) -> float:
         """The request's `max_wait_ms`, in seconds."""
@@ -96,6 +103,14 @@ def parse_token(given: object) -> str:
     return token
 
 
+@dataclass
+class LoopResources:
+    """The parts of a transport that work on only one event loop."""
+
+    http: httpx.AsyncClient
+    renewing: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
 class Transport:
     def __init__(
         self, servers: str | Sequence[str], token: TokenSource | None, timeout: float, verify: ssl.SSLContext | bool
@@ -108,21 +123,19 @@ class Transport:
 
         self._source = token
         self._token = parse_token(token) if isinstance(token, str) else None
-        self._renewing = asyncio.Lock()
         self._version = 0
         self._version_until = 0.0
 
         is_local = all(httpx.URL(url).host in ("localhost", "127.0.0.1", "::1") for url in self._servers)
-        self._http = httpx.AsyncClient(
-            headers={"user-agent": "tidegate-python", "accept-encoding": "identity"},
-            limits=httpx.Limits(max_connections=None),
-            timeout=httpx.Timeout(None, connect=CONNECT_SECONDS),
-            trust_env=not is_local,
-            verify=verify,
-        )
+        self._trusts_environment = not is_local
+        self._verify = httpx.create_ssl_context(verify=verify, trust_env=self._trusts_environment)
+        self._by_loop: dict[asyncio.AbstractEventLoop, LoopResources] = {}
+        self._is_closed = False
 
     async def close(self) -> None:
-        await self._http.aclose()
+        self._is_closed = True
+        if resources := self._by_loop.get(asyncio.get_running_loop()):
+            await resources.http.aclose()
 
     async def send(self, call: Call) -> Any:
         """Returns the response body. Raises the last error if no attempt succeeds before the timeout."""
@@ -140,71 +153,101 @@ class Transport:
     def change_server(self) -> None:
         self._current = (self._current + 1) % len(self._servers)
 
+    def _resources(self) -> LoopResources:
+        """Returns the running loop's connections. A program that calls `asyncio.run` twice has two loops."""
+        loop = asyncio.get_running_loop()
+        if loop not in self._by_loop:
+            for closed in [other for other in list(self._by_loop) if other.is_closed()]:
+                self._by_loop.pop(closed, None)
+            http = httpx.AsyncClient(
+                headers={"user-agent": "tidegate-python", "accept-encoding": "identity"},
+                limits=httpx.Limits(max_connections=None),
+                timeout=httpx.Timeout(None, connect=CONNECT_SECONDS),
+                trust_env=self._trusts_environment,
+                verify=self._verify,
+            )
+            self._by_loop[loop] = LoopResources(http)
+        return self._by_loop[loop]
+
     async def _repeat(self, call: Call, is_stream: bool) -> Any:
-        headers = {name: str(value) for name, value in call.header.items() if value is not None}
+        headers = {name: value for name, value in call.header.items() if value is not None}
         if call.operation.retry == "key" and "Producer-Id" not in headers:
             headers.setdefault("Idempotency-Key", uuid.uuid4().hex)
         if call.operation.body_type:
             headers["content-type"] = call.operation.body_type
         body = call.body if call.body is None or isinstance(call.body, bytes) else encode_json(call.body).encode()
 
-        # Also check the wall clock: the monotonic clock stops while the computer sleeps, but the idempotency key still
-        # expires on the node.
-        seconds = self.timeout + call.wait()
-        end = time.monotonic() + seconds
-        wall_end = time.time() + TIMEOUT_MAX + call.wait()
+        with contextlib.closing(Stopwatch()) as watch:
+            return await self._attempts(replace(call, header=headers, body=body), call.wait(), is_stream, watch)
+
+    async def _attempts(self, call: Call, wait: float, is_stream: bool, watch: Stopwatch) -> Any:
+        end = self.timeout + wait
         is_unclear = False
         failures = 0
         earlier: TidegateError | None = None
         while True:
-            is_short = end - time.monotonic() < SHORT_ATTEMPT_SECONDS
+            left = end - watch.seconds()
+            if not is_unclear:
+                # The idempotency key expires on the node even while this process is paused, so use the wall clock.
+                key_expiry = time.time() + TIMEOUT_MAX + wait
+
+            # A retry gets no extension, because after a long pause it could reach the node with an expired key.
+            timeout = asyncio.timeout if is_unclear else watch.timeout
             try:
-                return await self._attempt(call, headers, body, is_stream, end)
+                return await self._attempt(
+                    call, is_stream, left, lambda: timeout(min(end - watch.seconds(), call.answer_seconds + wait))
+                )
             except TidegateError as error:
                 if is_unclear and call.operation.method == "DELETE" and error.problem.get("status") == 404:
                     return None
                 is_unclear |= error.may_have_effect
                 error.may_have_effect = is_unclear
-                if earlier and is_short and error.code == "timeout":
-                    earlier.may_have_effect = is_unclear
-                    raise earlier from error
-                earlier = error
 
                 asked = error.problem.get("retry_after_ms", 0) / 1000 if error.code == "quota-exceeded" else 0
                 pause = max(backoff(failures), asked)
                 is_safe = call.operation.retry != "never" or not is_unclear
-                if not (error.retryable and is_safe) or time.monotonic() + pause >= end:
+                if not (error.retryable and is_safe) or watch.seconds() + pause >= end:
+                    if earlier and left < SHORT_ATTEMPT_SECONDS and error.code == "timeout":
+                        earlier.may_have_effect = is_unclear
+                        raise earlier from error
                     raise
                 log.info("%s; retrying", error)
 
+                earlier = error
                 failures += 1
-                await asyncio.sleep(pause)
-                if time.time() > wall_end:
+                sleep = functools.partial(asyncio.sleep, pause)
+                await (despite_cancellation(sleep) if call.survives_cancellation else sleep())
+                if is_unclear and time.time() > key_expiry:
                     raise
 
-    async def _attempt(self, call: Call, headers: dict[str, str], body: bytes | None, is_stream: bool, end: float) -> Any:
+    async def _attempt(self, call: Call, is_stream: bool, token_seconds: float, limit: Limit) -> Any:
         is_new_token = self._token is None
-        token = await self._current_token(end)
         place = self._current
-        request = self._request(self._servers[place], call, headers, body, token)
-        seconds = min(end - time.monotonic(), call.answer_seconds + call.wait())
+        request = None
         try:
-            response = await self._exchange(request, is_stream, seconds)
-            return self._read(call, response, is_stream)
+            token = await self._current_token(token_seconds)
+            request = self._request(self._servers[place], call, token)
+            return self._read(call, await self._exchange(request, is_stream, limit), is_stream)
+        except asyncio.CancelledError:
+            if not call.survives_cancellation:
+                raise
+            ignore_cancellation()
+            detail = "the request was cancelled"
+            raise TidegateError("closed", detail, retryable=True, may_have_effect=request is not None) from None
         except TidegateError as error:
-            if error.problem.get("status", 503) >= 500 and place == self._current:
+            if request and error.problem.get("status", 503) >= 500 and place == self._current:
                 self.change_server()
             if error.problem.get("status") == 401 and callable(self._source):
                 self._token = None if self._token == token else self._token
                 error.retryable = not is_new_token or error.problem.get("reason") == "expired"
             raise
 
-    async def _current_token(self, end: float) -> str | None:
+    async def _current_token(self, seconds: float) -> str | None:
         source = self._source
         if self._token is not None or not callable(source):
             return self._token
         try:
-            async with asyncio.timeout(end - time.monotonic()), self._renewing:
+            async with asyncio.timeout(seconds), self._resources().renewing:
                 if self._token is None:
                     token = source() if inspect.iscoroutinefunction(source) else await asyncio.to_thread(source)
                     self._token = parse_token(await token if inspect.isawaitable(token) else token)
@@ -212,16 +255,14 @@ class Transport:
         except Exception as error:
             raise TidegateError("token-failed", f"the `token` function failed: {error!r}", retryable=True) from error
 
-    def _request(
-        self, server: str, call: Call, headers: dict[str, str], body: bytes | None, token: str | None
-    ) -> httpx.Request:
-        if self._http.is_closed:
+    def _request(self, server: str, call: Call, token: str | None) -> httpx.Request:
+        if self._is_closed:
             raise TidegateError("closed", "the client is closed")
         names = {name: quote(str(value), safe="") for name, value in call.path.items()}
         if invalid := {"", ".", ".."} & set(names.values()):
             raise ValueError(f"{invalid.pop()!r} is not a valid name")
 
-        headers = dict(headers)
+        headers = {name: str(value) for name, value in call.header.items()}
         if token:
             headers["authorization"] = f"Bearer {token}"
         if time.monotonic() < self._version_until:
@@ -229,13 +270,14 @@ class Transport:
 
         url = server + call.operation.path.format(**names)
         query = {name: value for name, value in call.query.items() if value is not None}
-        return self._http.build_request(call.operation.method, url, params=query, headers=headers, content=body)
+        http = self._resources().http
+        return http.build_request(call.operation.method, url, params=query, headers=headers, content=call.body)
 
-    async def _exchange(self, request: httpx.Request, is_stream: bool, seconds: float) -> httpx.Response:
+    async def _exchange(self, request: httpx.Request, is_stream: bool, limit: Limit) -> httpx.Response:
         server = request.url.netloc.decode()
         try:
-            async with asyncio.timeout(seconds):
-                response = await self._http.send(request, stream=is_stream)
+            async with limit():
+                response = await self._resources().http.send(request, stream=is_stream)
                 if not response.is_success:
                     await response.aread()
                 return response

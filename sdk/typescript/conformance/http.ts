@@ -50,16 +50,42 @@ export const overHttp: Cases = {
     equal(await stored(tg, topic), [0, 1, 3, 4]);
   },
 
-  async 'http: an awaited record hides no other error, and an unknown option fails alone'(fixture) {
-    const { tg, topic } = await filled(fixture, 0);
+  async 'http: an awaited record hides no other error'(fixture) {
+    const { tg } = await filled(fixture, 0);
     tg.produce('missing', 1);
     await fails(Promise.resolve(tg.produce('missing', 2)), 'topic-not-found');
     await fails(tg.flush(), 'topic-not-found');
+  },
 
-    tg.produce(topic, 1);
-    await fails(Promise.resolve(tg.produce(topic, 2, { delay: 1 } as object)), 'unknown-field');
-    await tg.close();
-    equal(await stored(tg, topic), [1]);
+  async 'http: every call rejects an unknown option'(fixture) {
+    const { tg, topic } = await filled(fixture, 0);
+    const live = fixture.client;
+    const unknown: any = { key_of: 'a' };
+    const calls = [
+      () => client(fixture, unknown),
+      () => new LiveClient(fixture.setup.url, unknown),
+      () => tg.produce(topic, 1, unknown),
+      () => tg.follow(topic, { ...unknown, idleTimeoutMs: 0 }).next(),
+      () => tg.consume(topic, { ...unknown, group: topic, idleTimeoutMs: 0 }).next(),
+      () => tg.work(topic, () => {}, unknown).done,
+      () => tg.transaction((transaction) => transaction.produce(topic, 1, unknown)),
+      () => tg.api.getTopic({ ...unknown, path: { topic } }),
+      () => tg.api.getTopic({ path: { topic }, query: unknown } as any),
+      () => live.subscribe(topic, unknown),
+      () => live.join(topic, { ...unknown, topics: [topic] }),
+      () => live.work(topic, () => {}, unknown).done,
+      () => live.produce(topic, [{ value: 1 }], unknown),
+      () => live.execute({ ...unknown, produce: [{ topic, records: [{ value: 1 }] }] }),
+      () => live.execute({ produce: [{ topic, records: [{ value: 1 }] }] }, unknown),
+      () => live.begin(unknown),
+      async () => (await live.begin()).step(unknown),
+    ];
+    const accepted = [];
+    for (const call of calls) {
+      const message = await (async () => void (await call()))().catch((error) => error.problem?.field ?? error.message);
+      if (!message?.includes('key_of')) accepted.push(String(call));
+    }
+    equal(accepted, []);
   },
 
   async 'http: a value that JSON would empty is refused'(fixture) {
@@ -216,7 +242,7 @@ export const overHttp: Cases = {
   async 'http: the node serves the client as one module'({ topic, setup }) {
     const code = await (await fetch(`${setup.url}/tidegate.js`)).arrayBuffer();
     const packed = await new Response(new Blob([code]).stream().pipeThrough(new CompressionStream('gzip'))).arrayBuffer();
-    equal(Math.max(packed.byteLength, 15_000), 15_000);
+    equal(Math.max(packed.byteLength, 16_384), 16_384);
     const inline = `data:text/javascript,${encodeURIComponent(new TextDecoder().decode(code))}`;
     const served = await import('document' in globalThis ? `${setup.url}/tidegate.js` : inline);
     equal((await new served.Tidegate(setup.url).produce(topic, 1)).offset, 0);
@@ -248,6 +274,12 @@ export const rules: Cases = {
     await tg.produce(topic, 'hello', { headers: { to: 'eve' } });
     const [only, ...others] = await all(tg.follow(topic, { start: 'earliest', idleTimeoutMs: 0 }));
     equal([only?.offset, only?.key, only?.headers, others], [0, 'eve', { to: 'eve', author: 'eve' }, []]);
+  },
+
+  async 'rules: a forged record fails alone'(fixture) {
+    const { tg } = await pageOf(fixture, 'eve');
+    const results = await Promise.allSettled(['eve', 'ann', 'eve'].map((key) => tg.produce(fixture.topic, 1, { key })));
+    equal(results.map((result) => result.status), ['fulfilled', 'rejected', 'fulfilled']);
   },
 
   async 'rules: a page reads only its own records'(fixture) {

@@ -1,13 +1,7 @@
 // The cases about queues.
 
 import { type LiveJob, Reject, RetryAfter } from '../src/index.js';
-import { type Cases, equal, fails, numbered, range } from './tools.js';
-
-/** A promise, and the function that resolves it. */
-function event() {
-  let happen = () => {};
-  return { happened: new Promise<void>((resolve) => (happen = resolve)), happen: () => happen() };
-}
+import { type Cases, equal, event, fails, numbered, range } from './tools.js';
 
 export const queues: Cases = {
   async 'queue: lost answers cost no delivery, and a large record arrives whole'({ client, tap, topic, write, http }) {

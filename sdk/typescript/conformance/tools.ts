@@ -16,6 +16,12 @@ export function equal(got: unknown, wanted: unknown): void {
   if (left !== right) throw new Error(`got ${left?.slice(0, 300)}, wanted ${right?.slice(0, 300)}`);
 }
 
+/** A promise, and the function that resolves it. */
+export function event() {
+  let happen = () => {};
+  return { happened: new Promise<void>((resolve) => (happen = resolve)), happen: () => happen() };
+}
+
 export async function fails(call: Promise<unknown>, code: string): Promise<TidegateError> {
   const error = await call.then(() => 'success', (error) => error);
   equal(error instanceof TidegateError ? error.code : String(error), code);

@@ -1,18 +1,15 @@
 // The HTTP client: producing, consumer groups, streams, queue workers and transactions.
 
 import type { Api } from './api.js';
-import { isRetryable } from './errors.js';
 import { Follower, type FollowOptions } from './follow.js';
 import { type Batch, GroupMember, type GroupOptions } from './group.js';
-import { type Options, type Settings, settle } from './options.js';
+import { checkOptions, type Options, type Settings, settle } from './options.js';
 import { type Delivery, Producer } from './producer.js';
 import { decode, encode, type Job, parsing, type RecordOptions, type TopicRecord } from './records.js';
-import { report, retry } from './retry.js';
+import { retry } from './retry.js';
 import { Transaction } from './transaction.js';
 import { apiOf } from './transport.js';
 import { type Handler, type Queue, Worker } from './worker.js';
-
-const RECEIVE_MS = 20_000;
 
 export type WorkOptions = {
   /** The maximum number of handlers that run concurrently. The default is 1. */
@@ -90,8 +87,11 @@ export class Tidegate {
    * unhandled rejection.
    */
   work<Value = any>(queue: string, handler: Handler<Job<Value>>, options: WorkOptions = {}): Worker<Job<Value>> {
+    checkOptions(options, ['concurrency', 'lease_ms']);
     const { concurrency = 1, lease_ms } = options;
-    const worker: Worker<Job> = new Worker(this.queue(queue, lease_ms), handler, concurrency, () => this.open.delete(worker));
+    // A job's output must be written before the job is acknowledged.
+    const handle: Handler<Job> = (job, signal) => this.producer.runJob(() => handler(job, signal));
+    const worker: Worker<Job> = new Worker(this.queue(queue, lease_ms), handle, concurrency, () => this.open.delete(worker));
     this.open.add(worker);
     return worker;
   }
@@ -114,8 +114,11 @@ export class Tidegate {
 
   /** Leaves all consumer groups, lets running handlers finish, and waits until all buffered records are written. */
   async close(): Promise<void> {
+    const closing = [...this.open].map((it) => it.close());
     try {
-      await Promise.all([...this.open].map((it) => it.close()));
+      // One failure must not close the producer while the handlers of another worker still use it.
+      await Promise.allSettled(closing);
+      await Promise.all(closing);
     } finally {
       await this.producer.close();
     }
@@ -135,14 +138,16 @@ export class Tidegate {
   }
 
   private queue(queue: string, lease_ms?: number): Queue<Job> {
-    const { api, settings, producer } = this;
+    const { api, settings } = this;
     const path = { queue };
     let isKnown = false;
     return {
-      async receive(max_records, key, signal) {
+      settings,
+
+      async receive(fields, key, signal) {
         // Fail at startup on a wrong address or queue name. After that, the worker retries through outages.
         isKnown ||= Boolean(await api.getQueue({ path, signal }));
-        const body = { max_records, lease_ms, max_wait_ms: RECEIVE_MS, worker: settings.name };
+        const body = { ...fields, lease_ms, worker: settings.name };
         const request = { path, body, headers: { 'Idempotency-Key': key }, signal, parse: parsing(settings) };
         const received = await retry(settings, signal, () => api.receiveRecords(request));
 
@@ -154,17 +159,8 @@ export class Tidegate {
       },
 
       async settle(body, signal, responseTimeoutMs) {
-        try {
-          return (await api.settleRecords({ path, body, signal, responseTimeoutMs })).results[0]?.outcome;
-        } catch (error) {
-          // An outage must not keep the worker from stopping. The job will be redelivered.
-          if (!isRetryable(error)) throw error;
-          report(settings, error);
-        }
+        return (await api.settleRecords({ path, body, signal, responseTimeoutMs })).results[0]?.outcome;
       },
-
-      // A job's output must be written before the job is acknowledged.
-      watch: () => producer.watch(),
     };
   }
 }

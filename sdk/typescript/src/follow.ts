@@ -3,7 +3,7 @@
 import { hasCode, isRetryable, ProblemError, TidegateError } from './errors.js';
 import type { NodeFrame } from './live/frames.js';
 import type { Operation } from './operation.js';
-import type { Settings } from './options.js';
+import { checkOptions, type Settings } from './options.js';
 import { decode, fetchOne, type MissingRecords, parsing, type TopicRecord, warnOfGap } from './records.js';
 import { abortable, backoffMs, report, retry, sleep } from './retry.js';
 import { send, unreachable } from './transport.js';
@@ -37,6 +37,7 @@ export class Follower {
   private rest = '';
 
   constructor(private readonly settings: Settings, private readonly topic: string, private readonly options: FollowOptions) {
+    checkOptions(options, ['start', 'cursor', 'filter', 'idleTimeoutMs', 'signal', 'onGap']);
     this.cursor = options.cursor;
   }
 

@@ -2,7 +2,7 @@
 
 import type { Api } from './api.js';
 import { hasCode, type TidegateError } from './errors.js';
-import type { Settings } from './options.js';
+import { checkOptions, type Settings } from './options.js';
 import type { Producer } from './producer.js';
 import { decode, type MissingRecords, parsing, type TopicRecord, warnOfGap } from './records.js';
 import { randomId, report, retry, sleep } from './retry.js';
@@ -66,7 +66,12 @@ export class GroupMember {
     private readonly producer: Producer,
     private readonly topics: string[],
     private readonly options: GroupOptions,
-  ) {}
+  ) {
+    checkOptions(options, [
+      'group', 'start', 'filter', 'max_records', 'session_timeout_ms', 'max_poll_interval_ms', 'idleTimeoutMs',
+      'signal', 'onGap',
+    ]);
+  }
 
   /** Cancels a pending poll. Records that the application has already received are not affected. */
   interrupt(): void {

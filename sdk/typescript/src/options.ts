@@ -39,8 +39,8 @@ export interface Options {
   /** The client reconnects if the node sends nothing for this many ms, even after a ping. The default is 30,000. */
   silenceMs?: number;
   /**
-   * How long a request is retried, in ms. The default is 120,000. It must be below `idempotency.window.ms`, or a late
-   * retry can create duplicates.
+   * How long a request is retried, in ms, not counting the time for which the process is frozen. The default is
+   * 120,000. It must be below `idempotency.window.ms`, or a late retry can create duplicates.
    */
   timeoutMs?: number;
   /** Set to `false` to send `api` requests without retries. */
@@ -82,7 +82,17 @@ export class Servers {
   }
 }
 
+/** Throws a `TypeError` for an option that is not in `known`, because ignoring it could return the wrong records. */
+export function checkOptions<T extends object>(options: T, known: (keyof T & string)[]): void {
+  const unknown = Object.keys(options).find((name) => !(known as string[]).includes(name));
+  if (unknown !== undefined) throw new TypeError(`unknown option ${unknown}; the options are ${known.join(', ')}`);
+}
+
 export function settle(servers: string | string[], options: Options) {
+  checkOptions(options, [
+    'token', 'WebSocket', 'fetch', 'name', 'maxMessageBytes', 'fetchOmitted', 'parse', 'stringify', 'backoff',
+    'silenceMs', 'timeoutMs', 'retries', 'produceQueue', 'onRetry',
+  ]);
   const silenceMs = options.silenceMs ?? 30_000;
   return {
     ...options,

@@ -3,7 +3,8 @@
 // To preserve order, each topic has at most one request in flight. Records added in the meantime form the next batch.
 
 import type { Api } from './api.js';
-import { hasCode, isRetryable, TidegateError } from './errors.js';
+import { hasCode, isRetryable, ProblemError, TidegateError } from './errors.js';
+import { countUnwritten, newAsyncContext } from './runtime.js';
 import type { ProduceResult } from './types.js';
 
 /** Topics accept batches of up to 1 MiB by default. */
@@ -16,7 +17,6 @@ const CODES_OF_RECORDS = [
   'partition-not-found',
   'record-rejected',
   'record-too-large',
-  'unknown-field',
   'validation-failed',
 ];
 
@@ -28,13 +28,28 @@ class Pending {
   size = 0;
   /** The records whose outcome the program waits for. */
   readonly awaited = new Set<number>();
-  answered: Outcome[] = [];
+  /** For each record that a job's handler has produced, where its error is reported. */
+  readonly jobs = new Map<number, Errors>();
   finish!: (outcomes: Outcome[]) => void;
   readonly outcomes = new Promise<Outcome[]>((resolve) => (this.finish = resolve));
+}
 
-  /** The first error of a record that the program does not wait for. */
-  unseen(): Error | undefined {
-    return this.answered.find((outcome, index): outcome is Error => outcome instanceof Error && !this.awaited.has(index));
+type Failure = { batch: Pending; index: number; error: Error };
+
+const isUnseen = ({ batch, index }: Failure) => !batch.awaited.has(index);
+
+/** The failed records of one job, or of the rest of the application. */
+class Errors {
+  readonly failures: Failure[] = [];
+  /** The last failure that `throwUnseen` has thrown. The code that produced the record may not have seen it. */
+  lastThrown?: Failure;
+  hasEnded = false;
+
+  throwUnseen(): void {
+    const unseen = this.failures.length > 0 && this.failures.splice(0).find(isUnseen);
+    if (!unseen) return;
+    this.lastThrown = unseen;
+    throw unseen.error;
   }
 }
 
@@ -65,10 +80,9 @@ export class Producer {
   private readonly waiting = new Map<string, Pending[]>();
   private readonly pending = new Set<Pending>();
   private size = 0;
-  /** Failed batches whose errors may not have been thrown to the application yet. */
-  private readonly failed: Pending[] = [];
-  /** The last error thrown from `failed`. The code that produced the record may not have seen it. */
-  private lastThrown?: { error: Error };
+  /** The errors of records that were produced outside a job's handler. */
+  private readonly shared = new Errors();
+  private readonly job = newAsyncContext<Errors>();
   private isClosed = false;
 
   constructor(private readonly api: Api, private readonly sizeMax: number) {}
@@ -92,7 +106,11 @@ export class Producer {
 
     batch.size += record.length;
     this.size += record.length;
-    return new Delivery(batch, batch.records.push(record) - 1);
+    countUnwritten(1);
+    const index = batch.records.push(record) - 1;
+    const job = this.currentJob();
+    if (job) batch.jobs.set(index, job);
+    return new Delivery(batch, index);
   }
 
   async flush(): Promise<void> {
@@ -102,11 +120,27 @@ export class Producer {
 
   /** Returns a variant of `flush` that also rethrows any error that another call throws from now on. */
   watch(): () => Promise<void> {
-    const before = this.lastThrown;
+    const before = this.shared.lastThrown;
     return async () => {
       await this.flush();
-      if (this.lastThrown !== before) throw this.lastThrown!.error;
+      const { lastThrown } = this.shared;
+      const thrown = this.currentJob()?.lastThrown ?? (lastThrown !== before && lastThrown);
+      if (thrown) throw thrown.error;
     };
+  }
+
+  /**
+   * Runs a job's handler, and waits until the job's records are written. Their errors fail only this job. If the
+   * runtime cannot tell which handler has produced a failed record, all running jobs fail.
+   */
+  async runJob(handle: () => unknown): Promise<void> {
+    const errors = new Errors();
+    const run = async () => {
+      const confirm = this.watch();
+      await handle();
+      await confirm();
+    };
+    await (this.job?.run(errors, run) ?? run()).finally(() => (errors.hasEnded = true));
   }
 
   close(): Promise<void> {
@@ -114,12 +148,14 @@ export class Producer {
     return this.flush();
   }
 
+  private currentJob(): Errors | undefined {
+    const errors = this.job?.getStore();
+    return errors?.hasEnded ? undefined : errors;
+  }
+
   private throwUnseen(): void {
-    if (this.failed.length === 0) return;
-    const error = this.failed.splice(0).map((batch) => batch.unseen()).find(Boolean);
-    if (!error) return;
-    this.lastThrown = { error };
-    throw error;
+    this.currentJob()?.throwUnseen();
+    this.shared.throwUnseen();
   }
 
   private async sendAll(topic: string): Promise<void> {
@@ -130,19 +166,23 @@ export class Producer {
       const last = outcomes.at(-1);
       if (isRetryable(last)) outage = last;
 
-      batch.answered = outcomes;
-      const unseen = batch.unseen();
-      if (unseen) {
-        this.failed.push(batch);
-        // Log the error too, because the application may never make another call that would throw it.
-        console.error(`tidegate: records for ${topic} have failed: ${unseen.message}`);
-      }
-      this.size -= batch.size;
-      this.pending.delete(batch);
-      batch.records = [];
-      batch.finish(outcomes);
+      this.finish(topic, batch, outcomes);
     }
     this.waiting.delete(topic);
+  }
+
+  private finish(topic: string, batch: Pending, outcomes: Outcome[]): void {
+    const failures = outcomes.flatMap((error, index) => (error instanceof Error ? [{ batch, index, error }] : []));
+    const unseen = failures.filter(isUnseen);
+    for (const failure of unseen) (batch.jobs.get(failure.index) ?? this.shared).failures.push(failure);
+    // Log the error too, because the application may never make another call that would throw it.
+    if (unseen[0]) console.error(`tidegate: records for ${topic} have failed: ${unseen[0].error.message}`);
+
+    this.size -= batch.size;
+    this.pending.delete(batch);
+    countUnwritten(-batch.records.length);
+    batch.records = [];
+    batch.finish(outcomes);
   }
 
   private async send(topic: string, records: string[]): Promise<Outcome[]> {
@@ -152,11 +192,17 @@ export class Producer {
       throw Object.assign(new TidegateError('unexpected-response', 'the response lacks a result for some records'), { mayHaveEffect: true });
     } catch (error) {
       // The halves get new idempotency keys, so split only if no attempt can have written the records.
-      const canSplit = records.length > 1 && hasCode(error, ...CODES_OF_RECORDS) && !error.mayHaveEffect;
+      const canSplit = records.length > 1 && mayConcernOneRecord(error) && !error.mayHaveEffect;
       if (!canSplit) return records.map(() => error as Error);
     }
 
     const half = records.length >> 1;
     return [...(await this.send(topic, records.slice(0, half))), ...(await this.send(topic, records.slice(half)))];
   }
+}
+
+function mayConcernOneRecord(error: unknown): error is TidegateError {
+  // A `forbidden` error without an operation comes from a scoped token's rule for keys or headers.
+  const breaksRule = error instanceof ProblemError && error.code === 'forbidden' && !error.problem.operation;
+  return breaksRule || hasCode(error, ...CODES_OF_RECORDS);
 }

@@ -2,7 +2,7 @@
 
 import { OPERATIONS } from './api.js';
 import { hasCode } from './errors.js';
-import type { Settings } from './options.js';
+import { checkOptions, type Settings } from './options.js';
 import { retry } from './retry.js';
 import { send } from './transport.js';
 import type { FetchedRecord, FetchResponse, ProduceRecord } from './types.js';
@@ -14,6 +14,10 @@ export type RecordOptions = {
   key?: Content;
   headers?: Record<string, Content | null>;
 } & Pick<ProduceRecord, 'partition' | 'timestamp' | 'delay_ms' | 'deliver_at' | 'ttl_ms' | 'priority'>;
+
+const RECORD_OPTIONS: (keyof RecordOptions)[] = [
+  'key', 'headers', 'partition', 'timestamp', 'delay_ms', 'deliver_at', 'ttl_ms', 'priority',
+];
 
 /** A record read from a topic. */
 export type TopicRecord<Value = any> = {
@@ -62,6 +66,7 @@ function isJson(value: any): boolean {
 
 /** Encodes a record. Throws a `TypeError` if the value cannot be serialized as JSON. */
 export function encode({ stringify }: Settings, value: unknown, options?: RecordOptions): string {
+  if (options) checkOptions(options, RECORD_OPTIONS);
   const { key, headers, ...rest } = options ?? {};
   const record: ProduceRecord = rest;
   if (key instanceof Uint8Array) record.key_base64 = toBase64(key);

@@ -3,8 +3,8 @@
 import { type Api, OPERATIONS } from './api.js';
 import { isRetryable, ProblemError, TidegateError } from './errors.js';
 import type { CallOptions, Operation } from './operation.js';
-import type { Settings } from './options.js';
-import { abortable, pauseMs, randomId, report, sleep } from './retry.js';
+import { checkOptions, type Settings } from './options.js';
+import { abortable, keyExpiry, pauseMs, randomId, report, sleep, Stopwatch } from './retry.js';
 
 type Call = CallOptions & { path?: Record<string, string | number>; query?: Record<string, unknown>; body?: unknown };
 
@@ -27,6 +27,7 @@ export function apiOf(settings: Settings): Api {
 
 /** Returns the response body. Throws the last error if no attempt succeeds before the timeout. */
 export async function send(settings: Settings, operation: Operation, call: Call = {}): Promise<unknown> {
+  checkOptions(call, ['path', 'query', 'body', 'headers', 'signal', 'parse', 'responseTimeoutMs']);
   const [method, , retry, , bodyType = 'application/json'] = operation;
   const { body, signal = new AbortController().signal } = call;
   const given = Object.entries(call.headers ?? {}).filter(([, value]) => value !== undefined);
@@ -39,30 +40,40 @@ export async function send(settings: Settings, operation: Operation, call: Call 
   const target = targetOf(operation, call);
   const waitMs = Number((body as Call['query'])?.max_wait_ms ?? call.query?.max_wait_ms ?? 0);
 
-  // Use the wall clock: timers stop while the computer sleeps, but the idempotency key still expires on the node.
-  const end = Date.now() + settings.timeoutMs + waitMs;
+  const end = settings.timeoutMs + waitMs;
+  const watch = new Stopwatch();
   let isUnclear = false;
+  let retryUntil = Infinity;
   let earlier: TidegateError | undefined;
-  for (let failures = 0; ; failures++) {
-    signal.throwIfAborted();
-    const isShort = end - Date.now() < SHORT_ATTEMPT_MS;
-    try {
-      const limitMs = Math.min(end - Date.now(), (call.responseTimeoutMs ?? ANSWER_MS) + waitMs);
-      return await attempt(settings, operation, { ...call, signal }, target, request, limitMs);
-    } catch (error) {
-      if (signal.aborted) throw signal.reason;
-      if (isUnclear && method === 'DELETE' && error instanceof ProblemError && error.problem.status === 404) return undefined;
-      if (error instanceof TidegateError) error.mayHaveEffect = isUnclear ||= error.mayHaveEffect;
-      if (!isRetryable(error) || (retry === 'never' && isUnclear) || settings.retries === false) throw error;
-      if (earlier && isShort && error.code === 'timeout') throw Object.assign(earlier, { mayHaveEffect: isUnclear });
-      earlier = error;
+  try {
+    for (let failures = 0; ; failures++) {
+      signal.throwIfAborted();
+      if (!isUnclear) retryUntil = keyExpiry(settings) + waitMs;
+      const leftMs = end - watch.elapsedMs();
+      const limitMs = Math.min(leftMs, (call.responseTimeoutMs ?? ANSWER_MS) + waitMs);
+      try {
+        // A retry gets no extension, because after a long pause it could reach the node with an expired key.
+        const startTimeout = (expire: () => void) => watch.timeout(limitMs, expire, !isUnclear);
+        return await attempt(settings, operation, { ...call, signal }, target, request, startTimeout);
+      } catch (error) {
+        if (signal.aborted) throw signal.reason;
+        if (isUnclear && method === 'DELETE' && error instanceof ProblemError && error.problem.status === 404) return;
+        if (error instanceof TidegateError) error.mayHaveEffect = isUnclear ||= error.mayHaveEffect;
+        if (!isRetryable(error) || (retry === 'never' && isUnclear) || settings.retries === false) throw error;
 
-      const pause = pauseMs(settings, error, failures);
-      if (Date.now() + pause >= end) throw error;
-      report(settings, error);
-      await sleep(pause, signal);
-      if (Date.now() >= end) throw error;
+        const pause = pauseMs(settings, error, failures);
+        if (watch.elapsedMs() + pause >= end) {
+          const isCutShort = leftMs < SHORT_ATTEMPT_MS && error.code === 'timeout';
+          throw earlier && isCutShort ? Object.assign(earlier, { mayHaveEffect: isUnclear }) : error;
+        }
+        earlier = error;
+        report(settings, error);
+        await sleep(pause, signal);
+        if (isUnclear && Date.now() >= retryUntil) throw error;
+      }
     }
+  } finally {
+    watch.close();
   }
 }
 
@@ -82,12 +93,12 @@ async function attempt(
   call: Call & { signal: AbortSignal },
   target: string,
   request: RequestInit & { headers: Record<string, string> },
-  limitMs: number,
+  startTimeout: (expire: () => void) => () => void,
 ): Promise<unknown> {
   const { servers, tokens, metadata, fetch = globalThis.fetch } = settings;
   const stop = new AbortController();
   const abort = () => stop.abort(new TidegateError('timeout', 'the request timed out', true));
-  const timer = setTimeout(abort, limitMs);
+  const cancelTimeout = startTimeout(abort);
   call.signal.addEventListener('abort', abort);
 
   const known = tokens.present;
@@ -116,7 +127,7 @@ async function attempt(
     const mayHelp = known !== undefined || (error as ProblemError).problem.reason === 'expired';
     throw Object.assign(error, { retryable: mayHelp });
   } finally {
-    clearTimeout(timer);
+    cancelTimeout();
     call.signal.removeEventListener('abort', abort);
   }
 }

@@ -1,8 +1,13 @@
 // A queue worker. It receives jobs, and keeps extending each job's lease while the handler runs.
 
-import { TidegateError } from './errors.js';
-import { abortable, randomId, sleep } from './retry.js';
+import { isRetryable, TidegateError } from './errors.js';
+import type { Settings } from './options.js';
+import { abortable, randomId, report, sleep } from './retry.js';
 import type { SettleRecords as RecordAcks } from './types.js';
+
+const RECEIVE_MS = 20_000;
+/** How long a stopping worker tries to release the jobs that it has not handled. Otherwise their leases expire. */
+const RELEASE_MS = 5_000;
 
 /**
  * Processes one job. The job is acknowledged when the handler returns; if the handler throws, the delivery counts as
@@ -10,14 +15,15 @@ import type { SettleRecords as RecordAcks } from './types.js';
  */
 export type Handler<Job> = (job: Job, signal: AbortSignal) => unknown;
 
+type Receive = { max_records: number; max_wait_ms: number };
+type Received<Job> = { records: Job[]; lease_ms: number };
+
 /** The requests that a worker sends to a queue. Implementations retry them on retryable errors. */
 export interface Queue<Job> {
-  /** `stopping` aborts when no further job is wanted, and `ending` when the client is closed. */
-  receive(most: number, key: string, stopping: AbortSignal, ending: AbortSignal): Promise<{ records: Job[]; lease_ms: number }>;
-  /** Sends a single acknowledgement, and returns its outcome if known. */
-  settle(acks: RecordAcks, signal: AbortSignal, responseTimeoutMs?: number): Promise<string | undefined>;
-  /** Called before each handler. The returned function is awaited afterwards, and fails the job if it throws. */
-  watch?(): () => Promise<void>;
+  settings: Settings;
+  receive(request: Receive, idempotencyKey: string, signal: AbortSignal): Promise<Received<Job>>;
+  /** Sends acknowledgements, and returns the outcome of the first. Gives up after the client's `timeoutMs`. */
+  settle(acks: RecordAcks, signal?: AbortSignal, responseTimeoutMs?: number): Promise<string | undefined>;
 }
 
 /** Throw this in a handler to dead-letter the job immediately, without further retries. */
@@ -40,10 +46,8 @@ export class Worker<Job extends { receipt: string }> {
    * `queue-not-found`.
    */
   readonly done: Promise<void>;
-  private readonly running = new Set<Promise<void>>();
+  private readonly running = new Set<Promise<unknown>>();
   private readonly stopping = new AbortController();
-  /** Aborted when the client is closed. */
-  private readonly ending = new AbortController();
   private failure?: unknown;
 
   constructor(
@@ -62,25 +66,19 @@ export class Worker<Job extends { receipt: string }> {
     return this.done;
   }
 
-  /** Stops immediately, and lets the leases of running jobs expire. */
-  abandon(): void {
-    this.stopping.abort();
-    this.ending.abort(new TidegateError('closed', 'the client is closed'));
-  }
-
   /** Keeps at most one receive pending, so that a socket or a browser always has capacity for acknowledgements. */
   private async run(concurrency: number): Promise<void> {
     const { signal } = this.stopping;
     try {
       while (!signal.aborted) {
         if (this.running.size >= concurrency) await abortable(Promise.race(this.running), signal);
-        else await abortable(this.receive(concurrency - this.running.size), signal);
+        else await this.receive(concurrency - this.running.size);
       }
     } catch (error) {
       if (!signal.aborted) this.fail(error);
     }
     await Promise.all(this.running);
-    if (this.failure && !this.ending.signal.aborted) throw this.failure;
+    if (this.failure) throw this.failure;
   }
 
   private fail(error: unknown): void {
@@ -88,35 +86,52 @@ export class Worker<Job extends { receipt: string }> {
     this.stopping.abort();
   }
 
-  private async receive(most: number): Promise<void> {
-    const { records, lease_ms } = await this.queue.receive(most, randomId(), this.stopping.signal, this.ending.signal);
-    for (const job of records) {
-      const work = this.stopping.signal.aborted ? this.settle({ release: [job.receipt] }) : this.handle(job, lease_ms);
-      const task: Promise<void> = work.then(() => {}, (error) => this.fail(error)).finally(() => this.running.delete(task));
-      this.running.add(task);
+  private async receive(max_records: number): Promise<void> {
+    const { signal } = this.stopping;
+    const key = randomId();
+    const response = this.queue.receive({ max_records, max_wait_ms: RECEIVE_MS }, key, signal);
+    try {
+      const { records, lease_ms } = await abortable(response, signal);
+      for (const job of records) {
+        const handled = this.handle(job, lease_ms).catch((error) => this.fail(error));
+        const task: Promise<unknown> = handled.finally(() => this.running.delete(task));
+        this.running.add(task);
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+
+      // A request on a socket cannot be cancelled, so its response may still arrive.
+      void this.release(response);
+      // The request may have leased jobs. Repeating it with the same key returns these jobs.
+      const limit = AbortSignal.timeout(RELEASE_MS);
+      await this.release(abortable(this.queue.receive({ max_records, max_wait_ms: 0 }, key, limit), limit));
     }
+  }
+
+  /** Returns jobs to the queue, so that stopping does not count as their failure. If this fails, the leases expire. */
+  private async release(response: Promise<Received<Job>>): Promise<void> {
+    try {
+      const { records } = await response;
+      const release = records.map((job) => job.receipt);
+      if (release.length > 0) await this.queue.settle({ release }, AbortSignal.timeout(RELEASE_MS));
+    } catch {}
   }
 
   private async handle(job: Job, leaseMs: number): Promise<void> {
     const { receipt } = job;
     const lease = new AbortController();
     const hasReturned = new AbortController();
-    const abandon = () => lease.abort(this.ending.signal.reason);
-    this.ending.signal.addEventListener('abort', abandon);
     this.keepLease(receipt, leaseMs, hasReturned.signal).catch((error) => hasReturned.signal.aborted || lease.abort(error));
 
-    const confirm = this.queue.watch?.();
     let acks: RecordAcks = { ack: [receipt] };
     try {
       await this.handler(job, lease.signal);
-      await confirm?.();
     } catch (thrown) {
       const error = (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 128).replace(/[\ud800-\udfff]/gu, '?');
       const delay_ms = thrown instanceof RetryAfter ? Math.max(0, Math.round(thrown.delayMs)) : undefined;
       acks = thrown instanceof Reject ? { reject: [{ receipt, error }] } : { nack: [{ receipt, error, delay_ms }] };
     }
     hasReturned.abort();
-    this.ending.signal.removeEventListener('abort', abandon);
     // Do not acknowledge after the signal has aborted: the handler may have returned without finishing.
     if (!lease.signal.aborted) await this.settle(acks);
   }
@@ -125,12 +140,18 @@ export class Worker<Job extends { receipt: string }> {
   private async keepLease(receipt: string, leaseMs: number, signal: AbortSignal): Promise<void> {
     for (;;) {
       await sleep(leaseMs / 3, signal);
-      const outcome = await this.queue.settle({ extend: [{ receipt }] }, signal, leaseMs / 4);
+      const outcome = await this.settle({ extend: [{ receipt }] }, signal, leaseMs / 4);
       if (outcome === 'lease-over' || outcome === 'lease-lost') throw new TidegateError(outcome, 'the lease has ended, so the job may be redelivered');
     }
   }
 
-  private settle(acks: RecordAcks): Promise<string | undefined> {
-    return this.queue.settle(acks, this.ending.signal);
+  /** Returns `undefined` during an outage, which must not keep the worker from stopping. */
+  private async settle(acks: RecordAcks, signal?: AbortSignal, responseTimeoutMs?: number): Promise<string | undefined> {
+    try {
+      return await this.queue.settle(acks, signal, responseTimeoutMs);
+    } catch (error) {
+      if (!isRetryable(error)) throw error;
+      report(this.queue.settings, error);
+    }
   }
 }

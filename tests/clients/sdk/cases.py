@@ -68,7 +68,7 @@ class Cases(unittest.TestCase):
     def test_a_result_does_not_block_its_loop(self):
         async def write():
             async with AsyncTidegate(URL) as tg:
-                self.assertRaises(RuntimeError, (await tg.produce(self.name, 1)).result)
+                self.assertRaises(RuntimeError, tg.produce(self.name, 1).result)
 
         asyncio.run(write())
 
@@ -76,17 +76,34 @@ class Cases(unittest.TestCase):
         async def write():
             async with AsyncTidegate(URL) as tg:
                 for number in range(9):
-                    await tg.produce(self.name, number, **{4: {"partition": 7}, 6: {"timestamp": 1.5}}.get(number, {}))
+                    tg.produce(self.name, number, **{4: {"partition": 7}, 6: {"timestamp": 1.5}}.get(number, {}))
 
         self.fails("partition-not-found", asyncio.run, write())
         self.assertEqual(self.stored(), [0, 1, 2, 3, 5, 7, 8])
 
+    def test_a_record_that_breaks_a_rule_of_the_token_fails_alone(self):
+        async def write():
+            async with AsyncTidegate(URL) as tg:
+                send = tg._transport.send
+
+                async def check_rule(call):
+                    if b"forged" in call.body:
+                        raise TidegateError.of_problem({"code": "forbidden", "side_effects": "none"})
+                    return await send(call)
+
+                tg._transport.send = check_rule
+                for value in [0, "forged", 2]:
+                    tg.produce(self.name, value)
+
+        self.fails("forbidden", asyncio.run, write())
+        self.assertEqual(self.stored(), [0, 2])
+
     def test_a_result_hides_no_other_error(self):
         async def write():
             async with AsyncTidegate(URL) as tg:
-                await tg.produce("missing", 1)
+                tg.produce("missing", 1)
                 with contextlib.suppress(TidegateError):
-                    await (await tg.produce("missing", 2))
+                    await tg.produce("missing", 2)
 
         self.fails("topic-not-found", asyncio.run, write())
 
@@ -126,7 +143,7 @@ class Cases(unittest.TestCase):
         silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         with Tidegate(f"{URL},127.0.0.1:{silent.getsockname()[1]}") as tg:
             for _ in tg.consume(self.name, group=self.name, idle_timeout=0, session_timeout_ms=4_000, max_poll_interval_ms=60_000):
-                tg._client._transport.change_server()
+                tg._background().client._transport.change_server()
                 time.sleep(5)
                 self.assertEqual(len(self.tg.api.get_group(self.name)["members"]), 1)
 
@@ -189,7 +206,7 @@ class Cases(unittest.TestCase):
 
     def test_a_slow_acknowledgement_does_not_shrink_the_batches(self):
         self.fill(50)
-        producer = self.tg._client._producer
+        producer = self.tg._background().client._producer
         send = producer._send
 
         async def send_slowly(topic, records):

@@ -92,7 +92,7 @@ async def concurrent():
     for name, use in wrong_uses(tg, AsyncTidegate).items():
         try:
             result = use()
-            await (anext(result) if hasattr(result, "__anext__") else await result)
+            await (anext(result) if hasattr(result, "__anext__") else result)
         except TidegateError as error:
             say("refused", f"{name} {error.code}")
 
@@ -116,7 +116,7 @@ async def concurrent():
     async def produce():
         count = 0
         while not has_input_ended.is_set():
-            await tg.produce(NAME, {"n": count}, key=str(count % 7))
+            tg.produce(NAME, {"n": count}, key=str(count % 7))
             await asyncio.sleep(0.05)
             count += 1
         await tg.flush()

@@ -33,7 +33,16 @@ fn the_generated_files_match_the_contract() {
 /// Those of TypeScript are in [`crate::live`], because they share a script with the live client.
 #[test]
 fn the_cases_of_python_pass() {
+    run_cases("cases.py");
+}
+
+#[test]
+fn python_programs_can_fork_pause_and_exit() {
+    run_cases("lifecycle.py");
+}
+
+fn run_cases(file: &str) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    output(python().arg(root().join("tests/clients/sdk/cases.py")).arg(node.url()));
+    output(python().arg(root().join("tests/clients/sdk").join(file)).arg(node.url()));
 }

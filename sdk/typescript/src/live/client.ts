@@ -1,7 +1,7 @@
 // The WebSocket client: subscriptions, consumer groups, queues, producing and transactions over one socket.
 
 import { TidegateError } from '../errors.js';
-import { type Options, settle } from '../options.js';
+import { checkOptions, type Options, settle } from '../options.js';
 import { type Handler, Worker } from '../worker.js';
 import { Connection } from './connection.js';
 import { Feed } from './feed.js';
@@ -11,6 +11,12 @@ import { type ProduceOptions, Producer } from './producer.js';
 import { type LiveJob, socketQueue } from './queue.js';
 import { Subscription } from './subscription.js';
 import { execute, type Step, Transaction } from './transaction.js';
+
+// Options are checked here, because the node closes the whole socket if a frame has an unknown field.
+const READ_FIELDS = [
+  'credit', 'max_records', 'encoding', 'key', 'key_prefix', 'contains', 'header', 'filter', 'skip_expired',
+] as const;
+const BEGIN_FIELDS = ['timeout_ms', 'transactional_id', 'epoch'] as const;
 
 export class LiveClient {
   private readonly connection: Connection;
@@ -32,11 +38,16 @@ export class LiveClient {
    * Rejects with the node's error or with `timeout`.
    */
   async subscribe(topic: string, options: SubscribeFields = {}): Promise<Subscription> {
+    checkOptions(options, [...READ_FIELDS, 'partitions', 'from']);
     return this.start(new Subscription(this.connection, topic, options, (feed) => this.feeds.delete(feed)));
   }
 
   /** Joins a consumer group. Rejects with the node's error or with `timeout`. */
   async join(group: string, options: JoinOptions): Promise<Member> {
+    checkOptions(options, [
+      ...READ_FIELDS, 'member_id', 'cursor', 'topics', 'topic_regex', 'offset_reset', 'assignor', 'rack', 'instance_id',
+      'takeover', 'client_id', 'session_timeout_ms', 'max_poll_interval_ms', 'ack',
+    ]);
     return this.start(new Member(this.connection, group, options, (feed) => this.feeds.delete(feed)));
   }
 
@@ -45,6 +56,7 @@ export class LiveClient {
    * unhandled rejection.
    */
   work(queue: string, handler: Handler<LiveJob>, options: ReceiveFields & { concurrency?: number } = {}): Worker<LiveJob> {
+    checkOptions(options, ['concurrency', 'lease_ms', 'worker', 'encoding']);
     const { concurrency = 1, ...fields } = options;
     const calls = socketQueue(this.connection, queue, fields);
     const worker: Worker<LiveJob> = new Worker(calls, handler, concurrency, () => this.workers.delete(worker));
@@ -56,7 +68,8 @@ export class LiveClient {
    * Writes records without duplicates, and in the order of the calls for each topic. After a `timeout`, `closed`,
    * `socket-closed` or `unauthenticated` error, the records may or may not have been written.
    */
-  produce(topic: string, records: NewRecord[], options: ProduceOptions = {}): Promise<Produced> {
+  async produce(topic: string, records: NewRecord[], options: ProduceOptions = {}): Promise<Produced> {
+    checkOptions(options, ['partition', 'expected_offset', 'idempotency_key', 'timeout_ms', 'ordered']);
     return this.producer.produce(topic, records, options);
   }
 
@@ -64,23 +77,27 @@ export class LiveClient {
    * Commits `step` as one transaction, without duplicates and in the order of the calls. The outcome is unknown after
    * the same errors as for `produce`.
    */
-  execute(step: Step, options: ExecuteFields = {}): Promise<Committed> {
+  async execute(step: Step, options: ExecuteFields = {}): Promise<Committed> {
+    checkOptions(options, [...BEGIN_FIELDS, 'idempotency_key']);
     return execute(this.producer, step, options);
   }
 
   /** Starts a transaction that spans several requests. */
   async begin(options: BeginFields = {}): Promise<Transaction> {
+    checkOptions(options, [...BEGIN_FIELDS]);
     const begun = await this.producer.send<Begun>({ ...options, op: 'begin' });
     return new Transaction(this.producer, begun.transaction_id);
   }
 
   /**
-   * Stops all subscriptions and workers, leaves all groups, and closes the socket. Pending requests fail with `closed`.
+   * Lets the running handlers of workers finish. Then stops all subscriptions, leaves all groups, and closes the
+   * socket. Pending requests fail with `closed`.
    */
   async close(): Promise<void> {
+    if (this.workers.size > 0) await Promise.allSettled([...this.workers].map((worker) => worker.close()));
+
     const error = new TidegateError('closed', 'the client is closed');
     this.producer.abort(error);
-    for (const worker of this.workers) worker.abandon();
     await Promise.all([...this.feeds].map((feed) => feed.close()));
     this.connection.drop(error);
   }

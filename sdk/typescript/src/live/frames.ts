@@ -30,6 +30,7 @@ export type ReadFields = {
   contains?: string;
   header?: string[];
   filter?: string;
+  skip_expired?: boolean;
 };
 export type SubscribeFields = ReadFields & { partitions?: number[]; from?: Start };
 export type JoinFields = ReadFields & {
@@ -88,7 +89,7 @@ export type ClientFrame =
   | { op: 'step'; transaction_id: string; step: number; group?: GroupOffsets; queue?: QueueAcks }
   | { op: 'commit'; transaction_id: string; steps: number }
   | { op: 'abort'; transaction_id: string }
-  | ({ op: 'receive'; queue: string; idempotency_key: string; max_records: number } & ReceiveFields)
+  | ({ op: 'receive'; queue: string; idempotency_key: string; max_records: number; max_wait_ms: number } & ReceiveFields)
   | ({ op: 'settle'; queue: string } & RecordAcks)
   | { op: 'ping' | 'pong' };
 

@@ -2,7 +2,8 @@
 // key and the same bytes.
 
 import { TidegateError } from '../errors.js';
-import { abortable, randomId, retry } from '../retry.js';
+import { abortable, keyExpiry, randomId, retry, withTimeout } from '../retry.js';
+import { countUnwritten } from '../runtime.js';
 import { byteLength, type Connection } from './connection.js';
 import type { ClientFrame, NewRecord, NodeFrame, Produced, ProduceFields } from './frames.js';
 
@@ -19,7 +20,13 @@ export class Producer {
 
   async produce(topic: string, records: NewRecord[], { ordered = true, ...fields }: ProduceOptions): Promise<Produced> {
     const idempotency_key = fields.idempotency_key ?? randomId();
-    return this.send({ ...fields, op: 'produce', topic, idempotency_key }, ordered ? topic : undefined, records);
+    const count = records.length;
+    countUnwritten(count);
+    try {
+      return await this.send({ ...fields, op: 'produce', topic, idempotency_key }, ordered ? topic : undefined, records);
+    } finally {
+      countUnwritten(-count);
+    }
   }
 
   /** Sends a frame after the earlier frames of its `queue`, with retries. `content` holds records or parts. */
@@ -32,20 +39,23 @@ export class Producer {
     }
     const stop = new AbortController();
     const expire = () => stop.abort(new TidegateError('timeout', 'the request timed out; the records may have been written'));
-    const timer = setTimeout(expire, settings.timeoutMs);
-    const deadline = Date.now() + settings.timeoutMs;
+    let retryUntil: number | undefined;
+    let keyTimer: ReturnType<typeof setTimeout> | undefined;
     const send = () =>
       retry(settings, stop.signal, () => {
-        // Check the wall clock: timers stop while the computer sleeps, but the idempotency key still expires.
-        if (Date.now() > deadline) expire();
+        if (retryUntil === undefined) retryUntil = keyExpiry(settings);
+        else if (Date.now() > retryUntil) expire();
+        // A retry may wait for the next socket, and the process may be paused during that wait.
+        else keyTimer ??= setTimeout(expire, retryUntil - Date.now());
         return this.connection.request(frame, stop.signal, json);
       });
     this.pending.add(stop);
     this.pendingBytes += bytes;
     try {
-      return (await abortable(queue === undefined ? send() : this.inTurn(queue, send), stop.signal)) as Answer;
+      const answer = abortable(queue === undefined ? send() : this.inTurn(queue, send), stop.signal);
+      return (await withTimeout(answer, settings.timeoutMs, expire)) as Answer;
     } finally {
-      clearTimeout(timer);
+      clearTimeout(keyTimer);
       this.pending.delete(stop);
       this.pendingBytes -= bytes;
     }

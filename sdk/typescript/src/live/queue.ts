@@ -1,7 +1,8 @@
 // Receives and acknowledges queue jobs over the WebSocket.
 
+import { TidegateError } from '../errors.js';
 import { parsing } from '../records.js';
-import { retry } from '../retry.js';
+import { retry, withTimeout } from '../retry.js';
 import { apiOf } from '../transport.js';
 import type { Queue } from '../worker.js';
 import type { Connection } from './connection.js';
@@ -13,11 +14,13 @@ export type LiveJob = QueuedRecord & { receipt: string; delivery: number };
 export function socketQueue(connection: Connection, queue: string, fields: ReceiveFields): Queue<LiveJob> {
   const { settings } = connection;
   return {
-    async receive(max_records, key, stopping, signal) {
-      const frame = { ...fields, op: 'receive', queue, max_records, idempotency_key: key } as const;
-      const jobs = (await retry(settings, stopping, () => connection.request(frame))) as Jobs;
+    settings,
+
+    async receive({ max_records, max_wait_ms }, key, signal) {
+      const frame = { ...fields, op: 'receive', queue, max_records, max_wait_ms, idempotency_key: key } as const;
+      const jobs = (await retry(settings, signal, () => connection.request(frame))) as Jobs;
       const lease = { records: jobs.records as LiveJob[], lease_ms: jobs.lease_ms };
-      if (!settings.fetchOmitted || !jobs.records.some((record) => record.omitted)) return lease;
+      if (signal.aborted || !settings.fetchOmitted || !jobs.records.some((record) => record.omitted)) return lease;
 
       // Repeat the request over HTTP, which allows large records. The same idempotency key returns the same lease.
       const body = { ...fields, max_records, max_wait_ms: 0 };
@@ -26,9 +29,14 @@ export function socketQueue(connection: Connection, queue: string, fields: Recei
       return { ...lease, records: records as LiveJob[] };
     },
 
-    async settle(acks, signal) {
-      const settled = await retry(settings, signal, () => connection.request({ ...acks, op: 'settle', queue }, signal));
-      return (settled as Settled).results[0]?.outcome;
+    async settle(acks, given) {
+      const stop = new AbortController();
+      const { signal } = stop;
+      given?.addEventListener('abort', () => stop.abort(given.reason), { signal });
+      const request = () => connection.request({ ...acks, op: 'settle', queue }, signal);
+      const expire = () => stop.abort(new TidegateError('timeout', 'the request timed out', true));
+      const settled = withTimeout(retry(settings, signal, request), settings.timeoutMs, expire);
+      return ((await settled.finally(() => stop.abort())) as Settled).results[0]?.outcome;
     },
   };
 }

@@ -1,5 +1,6 @@
 // Transactions over the WebSocket. Their frames use the same retries and limits as `produce`.
 
+import { checkOptions } from '../options.js';
 import { randomId } from '../retry.js';
 import type * as Frames from './frames.js';
 import type { Producer } from './producer.js';
@@ -10,7 +11,8 @@ export type Step = { produce?: Frames.Part[]; group?: Frames.GroupOffsets; queue
 /** The prefix of the request queues that order transaction frames. No topic name can start with it. */
 const QUEUE = '#';
 
-export function execute(producer: Producer, { produce, group, queue }: Step, fields: Frames.ExecuteFields) {
+export function execute(producer: Producer, step: Step, fields: Frames.ExecuteFields) {
+  const { produce, group, queue } = checked(step);
   const idempotency_key = fields.idempotency_key ?? randomId();
   return write<Frames.Committed>(producer, { ...fields, op: 'execute', group, queue, idempotency_key }, QUEUE, produce);
 }
@@ -25,8 +27,10 @@ export class Transaction {
   constructor(private readonly producer: Producer, readonly id: string) {}
 
   /** Writes the next step. A failed step is still counted, so the transaction cannot commit without it. */
-  async step({ produce, group, queue }: Step): Promise<Frames.ProducedPart[]> {
-    const frame = { op: 'step', transaction_id: this.id, step: this.steps++, group, queue } as const;
+  async step(step: Step): Promise<Frames.ProducedPart[]> {
+    const number = this.steps++;
+    const { produce, group, queue } = checked(step);
+    const frame = { op: 'step', transaction_id: this.id, step: number, group, queue } as const;
     return (await write<Frames.Stepped>(this.producer, frame, QUEUE + this.id, produce)).produced;
   }
 
@@ -42,6 +46,11 @@ export class Transaction {
   abort(): Promise<Frames.Aborted> {
     return this.producer.send({ op: 'abort', transaction_id: this.id }, QUEUE + this.id);
   }
+}
+
+function checked(step: Step): Step {
+  checkOptions(step, ['produce', 'group', 'queue']);
+  return step;
 }
 
 /** Returns one result for each part, although the node may divide a part between frames. */
