@@ -2,14 +2,20 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
 use kafka_protocol::messages::{
-    DeleteTopicsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest, TopicName,
+    AlterUserScramCredentialsRequest, DeleteTopicsRequest, DescribeUserScramCredentialsRequest, MetadataRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, TopicName,
 };
 use ring::{digest, hmac, pbkdf2};
 use serde_json::{Value, json};
 use tidegate_tests::guarded::Guarded;
 use tidegate_tests::kafka::Client;
 
+use crate::backup::accounts::Vault;
 use crate::security::audited;
 
 const PASSWORD: &str = "correct horse";
@@ -28,37 +34,95 @@ fn is_served(client: &mut Client) -> bool {
     client.call(9, &MetadataRequest::default()).is_ok()
 }
 
-fn sign(key: &[u8], text: &str) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
+/// A SCRAM mechanism, as a client implements it.
+#[derive(Clone, Copy)]
+struct Scram {
+    name: &'static str,
+    /// Kafka's code for the mechanism.
+    code: i8,
+    hmac: hmac::Algorithm,
+    pbkdf2: pbkdf2::Algorithm,
 }
 
-/// Runs SCRAM, and returns the salt. After a success it checks the node's signature.
-fn scram(client: &mut Client, user: &str, password: &str) -> Vec<u8> {
-    let bare = format!("n={user},r=nonce,extension=1");
-    let challenge = client.begin_login("SCRAM-SHA-256", format!("n,,{bare}")).unwrap().auth_bytes;
-    let challenge = std::str::from_utf8(&challenge).unwrap();
-    let attribute = |name| challenge.split(',').find_map(|it| it.strip_prefix(name)).unwrap();
+const SHA_256: Scram =
+    Scram { name: "SCRAM-SHA-256", code: 1, hmac: hmac::HMAC_SHA256, pbkdf2: pbkdf2::PBKDF2_HMAC_SHA256 };
+const SHA_512: Scram =
+    Scram { name: "SCRAM-SHA-512", code: 2, hmac: hmac::HMAC_SHA512, pbkdf2: pbkdf2::PBKDF2_HMAC_SHA512 };
 
-    let salt = STANDARD.decode(attribute("s=")).unwrap();
-    let mut salted = [0; 32];
-    pbkdf2::derive(
-        pbkdf2::PBKDF2_HMAC_SHA256,
-        attribute("i=").parse().unwrap(),
-        &salt,
-        password.as_bytes(),
-        &mut salted,
-    );
-    let unproved = format!("c=biws,r={}", attribute("r="));
-    let signed = format!("{bare},{challenge},{unproved}");
-    let key = sign(&salted, "Client Key");
-    let mask = sign(digest::digest(&digest::SHA256, &key).as_ref(), &signed);
-    let proof = STANDARD.encode(Vec::from_iter(key.iter().zip(mask).map(|(byte, mask)| byte ^ mask)));
-
-    let last = SaslAuthenticateRequest::default().with_auth_bytes(format!("{unproved},p={proof}").into());
-    if let Some(response) = client.call(1, &last).ok().filter(|response| response.error_code == 0) {
-        assert_eq!(response.auth_bytes, format!("v={}", STANDARD.encode(sign(&sign(&salted, "Server Key"), &signed))));
+impl Scram {
+    fn sign(self, key: &[u8], text: &str) -> Vec<u8> {
+        hmac::sign(&hmac::Key::new(self.hmac, key), text.as_bytes()).as_ref().to_vec()
     }
-    salt
+
+    fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+        let mut salted = vec![0; self.hmac.digest_algorithm().output_len()];
+        pbkdf2::derive(self.pbkdf2, iterations.try_into().unwrap(), salt, password.as_bytes(), &mut salted);
+        salted
+    }
+
+    /// Logs in after this version of `SaslHandshake`, and returns the salt. After a success it checks the node's
+    /// signature.
+    fn log_in(self, client: &mut Client, version: i16, user: &str, password: &str) -> Vec<u8> {
+        handshake(client, version, self.name);
+        let bare = format!("n={user},r=nonce,extension=1");
+        let challenge = exchange(client, version, format!("n,,{bare}")).unwrap();
+        let challenge = std::str::from_utf8(&challenge).unwrap();
+        let attribute = |name| challenge.split(',').find_map(|it| it.strip_prefix(name)).unwrap();
+
+        let salt = STANDARD.decode(attribute("s=")).unwrap();
+        let salted = self.salted(password, &salt, attribute("i=").parse().unwrap());
+        let unproved = format!("c=biws,r={}", attribute("r="));
+        let signed = format!("{bare},{challenge},{unproved}");
+        let key = self.sign(&salted, "Client Key");
+        let mask = self.sign(digest::digest(self.hmac.digest_algorithm(), &key).as_ref(), &signed);
+        let proof = STANDARD.encode(Vec::from_iter(key.iter().zip(mask).map(|(byte, mask)| byte ^ mask)));
+
+        if let Some(last) = exchange(client, version, format!("{unproved},p={proof}")) {
+            assert_eq!(last, format!("v={}", STANDARD.encode(self.sign(&self.sign(&salted, "Server Key"), &signed))));
+        }
+        salt
+    }
+
+    fn admits(self, node: &Guarded, user: &str, password: &str) -> bool {
+        let mut client = connect(node);
+        self.log_in(&mut client, 1, user, password);
+        is_served(&mut client)
+    }
+
+    /// Every credential has the same salt, which must not make an old password valid.
+    fn upsertion(self, user: &'static str, password: &str) -> ScramCredentialUpsertion {
+        ScramCredentialUpsertion::default()
+            .with_name(user.into())
+            .with_mechanism(self.code)
+            .with_iterations(4_096)
+            .with_salt("salt".into())
+            .with_salted_password(self.salted(password, b"salt", 4_096).into())
+    }
+}
+
+fn handshake(client: &mut Client, version: i16, mechanism: &'static str) {
+    let request = SaslHandshakeRequest::default().with_mechanism(mechanism.into());
+    assert_eq!(client.call(version, &request).unwrap().error_code, 0);
+}
+
+/// Sends a SASL message in the form that the handshake's version calls for. Returns `None` if the login has failed.
+fn exchange(client: &mut Client, handshake_version: i16, message: String) -> Option<Bytes> {
+    if handshake_version == 0 {
+        return client.send_frame(message.as_bytes()).and_then(|()| client.receive_frame()).ok();
+    }
+    let response = client.call(1, &SaslAuthenticateRequest::default().with_auth_bytes(message.into())).ok()?;
+    (response.error_code == 0).then_some(response.auth_bytes)
+}
+
+/// Returns the error code for the request's only user.
+fn alter(client: &mut Client, set: &[ScramCredentialUpsertion], delete: &[(&'static str, Scram)]) -> i16 {
+    let deletions = delete
+        .iter()
+        .map(|(user, scram)| ScramCredentialDeletion::default().with_name((*user).into()).with_mechanism(scram.code));
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(set.into());
+    let results = client.call(0, &request.with_deletions(deletions.collect())).unwrap().results;
+    assert_eq!(results.len(), 1);
+    results[0].error_code
 }
 
 #[test]
@@ -69,7 +133,7 @@ fn only_a_right_credential_is_served() {
 
     let mut client = connect(&node);
     let offer = client.call(1, &SaslHandshakeRequest::default().with_mechanism("GSSAPI".into())).unwrap();
-    assert_eq!((offer.error_code, offer.mechanisms.len()), (33, 3));
+    assert_eq!((offer.error_code, offer.mechanisms.len()), (33, 4));
     assert!(!is_served(&mut client));
 
     for (mechanism, message, code, works) in [
@@ -96,7 +160,7 @@ fn scram_hides_unknown_users_and_counts_failures() {
     let node = start();
     let attempt = |user, password, works| {
         let mut client = connect(&node);
-        let salt = scram(&mut client, user, password);
+        let salt = SHA_256.log_in(&mut client, 1, user, password);
         assert_eq!(is_served(&mut client), works, "{user} {password}");
         salt
     };
@@ -154,4 +218,88 @@ fn the_messages_of_a_second_login_are_limited() {
         client.login("", key).unwrap();
         assert_eq!(client.begin_login(mechanism, message).unwrap().error_code, 58, "{mechanism}");
     }
+}
+
+/// After version 0 of the handshake, the messages of every mechanism are bare frames.
+#[test]
+fn the_old_handshake_logs_in() {
+    let node = start();
+    for (mechanism, message, works) in [
+        ("PLAIN", format!("\0alice\0{PASSWORD}"), true),
+        ("PLAIN", "\0alice\0wrong".to_owned(), false),
+        ("OAUTHBEARER", format!("n,,\x01auth=Bearer {}\x01\x01", node.admin.token), true),
+    ] {
+        let mut client = connect(&node);
+        handshake(&mut client, 0, mechanism);
+        assert_eq!(exchange(&mut client, 0, message), works.then(Bytes::new));
+        assert_eq!(is_served(&mut client), works, "{mechanism}");
+    }
+    audited(&node.admin, 1, &json!({"operation": "SaslHandshake", "outcome": "unauthenticated"}));
+
+    for (scram, password) in [(SHA_256, PASSWORD), (SHA_512, PASSWORD), (SHA_512, "wrong")] {
+        let mut client = connect(&node);
+        scram.log_in(&mut client, 0, "alice", password);
+        assert_eq!(is_served(&mut client), password == PASSWORD, "{}", scram.name);
+    }
+}
+
+/// A credential from Kafka's tools creates its user, works as a plain password too, and survives a restore. Replacing
+/// or deleting it ends the logins that used it.
+#[test]
+fn kafkas_tools_manage_scram_users() {
+    let node = start();
+    let mut admin = connect(&node);
+    admin.login("", &node.admin.token).unwrap();
+
+    assert_eq!(alter(&mut admin, &[SHA_512.upsertion("bob", "first")], &[]), 0);
+    assert!(SHA_512.admits(&node, "bob", "first") && !SHA_256.admits(&node, "bob", "first"));
+    let mut bob = connect(&node);
+    bob.login("bob", "first").unwrap();
+    assert_eq!(alter(&mut bob, &[SHA_512.upsertion("bob", "own")], &[]), 31);
+
+    assert_eq!(alter(&mut admin, &[SHA_512.upsertion("bob", "second")], &[]), 0);
+    assert!(!is_served(&mut bob) && connect(&node).login("bob", "first").is_err());
+    let mut bob = connect(&node);
+    bob.login("bob", "second").unwrap();
+    assert_eq!(alter(&mut admin, &[SHA_256.upsertion("bob", "third")], &[]), 0);
+    assert!(is_served(&mut bob));
+
+    assert_eq!(alter(&mut admin, &[SHA_512.upsertion("alice", "new")], &[]), 0);
+    assert!(!SHA_256.admits(&node, "alice", PASSWORD));
+    let users = admin.call(0, &DescribeUserScramCredentialsRequest::default()).unwrap().results;
+    let infos = users.iter().flat_map(|user| &user.credential_infos).map(|it| (it.mechanism, it.iterations));
+    assert_eq!(Vec::from_iter(infos), [(2, 4_096), (1, 4_096), (2, 4_096)]);
+
+    let vault = Vault::new();
+    vault.expect(&node.admin, "create --key-file right", 0, "");
+    let restored = Guarded::start(&[]).unwrap();
+    vault.expect(&restored.admin, "restore --key-file right", 0, "are restored");
+    assert!(SHA_512.admits(&restored, "bob", "second") && SHA_256.admits(&restored, "bob", "third"));
+
+    assert_eq!(alter(&mut admin, &[], &[("bob", SHA_256), ("bob", SHA_512)]), 0);
+    assert!(!is_served(&mut bob) && !SHA_512.admits(&node, "bob", "second"));
+    let body = json!({"set": [], "delete": ["SCRAM-SHA-256", "SCRAM-SHA-512"]});
+    audited(&node.admin, 0, &json!({"operation": "AlterUserScramCredentials", "path": "User:bob", "body": body}));
+}
+
+#[test]
+fn a_bad_scram_credential_changes_nothing() {
+    let node = start();
+    let mut admin = connect(&node);
+    admin.login("", &node.admin.token).unwrap();
+
+    let good = || SHA_512.upsertion("bob", "text");
+    for (set, delete, code) in [
+        (vec![good().with_iterations(4_095)], vec![], 93),
+        (vec![good().with_iterations(16_385)], vec![], 93),
+        (vec![good().with_salt(vec![0; 129].into())], vec![], 93),
+        (vec![good().with_name("".into())], vec![], 93),
+        (vec![good(), good().with_mechanism(1)], vec![], 93),
+        (vec![good().with_mechanism(3)], vec![], 33),
+        (vec![good()], vec![("bob", SHA_512)], 92),
+        (vec![good()], vec![("bob", SHA_256)], 91),
+    ] {
+        assert_eq!(alter(&mut admin, &set, &delete), code, "{set:?}");
+    }
+    assert_eq!(node.admin.call("GET", "/v1/security/users/bob", &Value::Null).unwrap().status, 404);
 }

@@ -87,7 +87,7 @@ const KAFKA: &[(ScopeRule, &str)] = &[
     ),
     (ScopeRule::Filtered, "Metadata DescribeTopicPartitions ListGroups ListTransactions"),
     (ScopeRule::Open, "ApiVersions SaslHandshake SaslAuthenticate DescribeCluster"),
-    (ScopeRule::Refused, "CreateAcls DeleteAcls AlterClientQuotas"),
+    (ScopeRule::Refused, "CreateAcls DeleteAcls AlterClientQuotas AlterUserScramCredentials"),
 ];
 
 impl ScopeRule {

@@ -74,6 +74,7 @@ pub fn dispatch<'c>(
         ApiKey::DescribeClientQuotas => by!(admin::describe_client_quotas),
         ApiKey::AlterClientQuotas => by!(admin::alter_client_quotas),
         ApiKey::DescribeUserScramCredentials => by!(admin::describe_user_scram_credentials),
+        ApiKey::AlterUserScramCredentials => by!(admin::alter_user_scram_credentials),
         ApiKey::ListOffsets => by!(records::list_offsets),
         ApiKey::OffsetForLeaderEpoch => by!(records::offset_for_leader_epoch),
         ApiKey::DeleteRecords => by!(records::delete_records),

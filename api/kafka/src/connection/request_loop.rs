@@ -76,6 +76,9 @@ pub(super) struct RequestLoop<'c> {
     frames: Frames<'c>,
     sender: Sender,
     login: Login<'c>,
+    /// The context of a `SaslHandshake` request of version 0, until its login ends. After that version, the SASL
+    /// messages in both directions are bare frames without a header.
+    bare_login: Option<Context>,
     fetches: FetchState,
     produces: FuturesOrdered<BoxFuture<'c, Response>>,
 }
@@ -95,6 +98,7 @@ impl<'c> RequestLoop<'c> {
             frames: Frames::new(config),
             sender: Sender::new(),
             login: Login::new(config, &connection.client),
+            bare_login: None,
             fetches: FetchState::default(),
             produces: FuturesOrdered::new(),
         }
@@ -130,6 +134,10 @@ impl<'c> RequestLoop<'c> {
 
     async fn take(&mut self, frame: Frame) -> Result<(), Closed> {
         let begun_at = Instant::now();
+        if let Some(handshake) = self.bare_login.take() {
+            return Box::pin(self.log_in_bare(handshake, &frame.bytes)).await;
+        }
+
         let request = match Request::of(&frame.bytes) {
             Err(WireError::NewerClient { correlation_id }) => {
                 self.finish_produces().await?;
@@ -159,7 +167,9 @@ impl<'c> RequestLoop<'c> {
             ApiKey::ApiVersions => Response::to(&request, Body::of(&versions::api_versions(), version)),
             ApiKey::SaslHandshake => {
                 let mechanism = request.decode::<SaslHandshakeRequest>()?.mechanism;
-                Response::to(&request, Body::of(&self.login.handshake(&mechanism), version))
+                let response = self.login.handshake(&mechanism);
+                self.bare_login = (version == 0 && response.error_code == 0).then(|| self.context(&request));
+                Response::to(&request, Body::of(&response, version))
             }
             ApiKey::SaslAuthenticate => {
                 Response::to(&request, Body::of(&Box::pin(self.log_in(&request)).await?, version))
@@ -186,6 +196,20 @@ impl<'c> RequestLoop<'c> {
             .with_error_message(message(&error));
         self.respond(Response::to(request, Body::of(&refusal, request.version))).await?;
         Err(error.into())
+    }
+
+    /// Processes a SASL message that came without a header. The response has no field for an error, so a failed login
+    /// only closes the connection, as in Kafka.
+    async fn log_in_bare(&mut self, handshake: Context, message: &[u8]) -> Result<(), Closed> {
+        self.config.gateway.check_lease().await?;
+        let response = self.login.step(message).await.inspect_err(|error| {
+            if !error.code().is_retryable() {
+                handshake.audit_refusal("SaslHandshake", error);
+            }
+        })?;
+
+        self.bare_login = self.login.is_in_progress().then_some(handshake);
+        self.sender.send_bare(&mut self.stream, &response.auth_bytes).await
     }
 
     async fn produce(&mut self, request: &Request, frame: Frame, begun_at: Instant) -> Result<(), Closed> {

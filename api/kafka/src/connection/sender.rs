@@ -86,6 +86,13 @@ impl Sender {
         Ok(())
     }
 
+    /// Sends a frame that has no response header.
+    pub(super) async fn send_bare(&mut self, stream: &mut Stream, bytes: &[u8]) -> Result<(), Closed> {
+        self.gathered.put_i32(bytes.len().try_into().map_err(|_| Closed::because("a response is too large"))?);
+        self.gathered.extend_from_slice(bytes);
+        self.flush(stream).await
+    }
+
     /// Sends one part of a response body, either bytes or a file range. Returns the number of bytes copied from a file.
     async fn send_part(&mut self, stream: &mut Stream, part: Part) -> Result<u64, Closed> {
         match part {

@@ -51,7 +51,7 @@ pub(super) struct Scram {
 /// The client's final SCRAM message.
 pub(super) struct ScramProof {
     pub(super) signed: String,
-    pub(super) proof: [u8; 32],
+    pub(super) proof: Vec<u8>,
 }
 
 impl Scram {
@@ -72,7 +72,7 @@ impl Scram {
 
     pub(super) fn finish(&self, message: &str) -> Option<ScramProof> {
         let (unproved, proof) = message.rsplit_once(",p=")?;
-        let proof = STANDARD.decode(proof).ok()?.try_into().ok()?;
+        let proof = STANDARD.decode(proof).ok()?;
         let mut attributes = unproved.split(',');
         let header = STANDARD.decode(attributes.next()?.strip_prefix("c=")?).ok()?;
 

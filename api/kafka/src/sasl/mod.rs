@@ -10,6 +10,7 @@ use tidegate_cluster::{Error, Gateway, Principal};
 use tidegate_listener::auth::{AuthError, Credential, authenticate};
 use tidegate_listener::client::Client;
 use tidegate_listener::jwt::JwtError;
+use tidegate_model::security::password::ScramMechanism;
 use tidegate_model::security::{AccessError, CredentialFault};
 use uuid::Uuid;
 
@@ -26,8 +27,8 @@ const SCRAM_FIRST_BYTES_MAX: usize = 4 << 10;
 enum Expected {
     Plain,
     Bearer,
-    ScramFirst,
-    ScramLast(Box<Scram>),
+    ScramFirst(ScramMechanism),
+    ScramLast(ScramMechanism, Box<Scram>),
 }
 
 pub(crate) struct Login<'c> {
@@ -45,6 +46,11 @@ impl<'c> Login<'c> {
     /// The authenticated caller, if any. Its credential may have expired or been revoked since the login.
     pub(crate) fn caller(&self) -> Option<&Gateway> {
         self.caller.as_ref()
+    }
+
+    /// Whether a mechanism has been chosen, and the client has yet to send one of its messages.
+    pub(crate) fn is_in_progress(&self) -> bool {
+        self.expected.is_some()
     }
 
     /// Checks the credential for a request. A client that has not started SASL is identified by its certificate.
@@ -65,7 +71,8 @@ impl<'c> Login<'c> {
             return response.with_error_code(ResponseError::IllegalSaslState.code());
         }
 
-        let mut offered = vec![("SCRAM-SHA-256", Expected::ScramFirst), ("OAUTHBEARER", Expected::Bearer)];
+        let mut offered = Vec::from(ScramMechanism::ALL.map(|scram| (scram.name(), Expected::ScramFirst(scram))));
+        offered.push(("OAUTHBEARER", Expected::Bearer));
         if self.client.is_tls || self.client.address.is_loopback() {
             offered.push(("PLAIN", Expected::Plain));
         }
@@ -79,7 +86,7 @@ impl<'c> Login<'c> {
     /// Processes the client's next SASL message. The connection must be closed after an error.
     pub(crate) async fn step(&mut self, message: &[u8]) -> Result<SaslAuthenticateResponse, Error> {
         let malformed = CredentialFault::Invalid;
-        let is_kept = matches!(self.expected, Some(Expected::ScramFirst));
+        let is_kept = matches!(self.expected, Some(Expected::ScramFirst(_)));
         let limit = if is_kept { SCRAM_FIRST_BYTES_MAX } else { MESSAGE_BYTES_MAX };
         if message.len() > limit {
             return Err(malformed.into());
@@ -91,17 +98,18 @@ impl<'c> Login<'c> {
         let presented = match self.expected.take().ok_or(malformed)? {
             Expected::Plain => messages::plain(message).ok_or(malformed)?,
             Expected::Bearer => messages::bearer(message).ok_or(malformed)?,
-            Expected::ScramFirst => {
+            Expected::ScramFirst(mechanism) => {
                 let mut scram = Scram::begin(message, &Uuid::new_v4().simple().to_string()).ok_or(malformed)?;
-                let stored = node.scram_parameters(&scram.user);
-                let challenge = scram.challenge(&stored.salt, stored.iterations);
-                self.expected = Some(Expected::ScramLast(Box::new(scram)));
+                let (salt, iterations) = node.scram_parameters(&scram.user, mechanism);
+                let challenge = scram.challenge(&salt, iterations);
+                self.expected = Some(Expected::ScramLast(mechanism, Box::new(scram)));
                 return Ok(success().with_auth_bytes(challenge.into()));
             }
-            Expected::ScramLast(scram) => {
+            Expected::ScramLast(mechanism, scram) => {
                 let last = scram.finish(message).ok_or(malformed)?;
                 let host = self.client.address;
-                let (identity, signature) = node.verify_scram(&scram.user, &last.signed, last.proof, host).await?;
+                let (identity, signature) =
+                    node.verify_scram(&scram.user, mechanism, &last.signed, &last.proof, host).await?;
                 let response = self.finish(node.on_behalf_of(identity, host), &scram.acts_as)?;
                 return Ok(response.with_auth_bytes(format!("v={}", STANDARD.encode(signature)).into()));
             }

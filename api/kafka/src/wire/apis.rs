@@ -162,7 +162,8 @@ pub(crate) const APIS: &[Api] = &[
     api(ApiKey::DescribeClientQuotas, 0..=1, &[rows(&[TEXT, I8, TEXT]), I8]),
     api(ApiKey::AlterClientQuotas, 0..=1, &[rows(&[rows(&[TEXT, TEXT]), rows(&[TEXT, I64, I8])]), I8]),
     api(ApiKey::DescribeUserScramCredentials, 0..=0, &[rows(&[TEXT])]),
+    api(ApiKey::AlterUserScramCredentials, 0..=0, &[rows(&[TEXT, I8]), rows(&[TEXT, I8, I32, BYTES, BYTES])]),
     api(ApiKey::ApiVersions, 0..=4, &[TEXT.since(3), TEXT.since(3)]),
-    api(ApiKey::SaslHandshake, 1..=1, &[TEXT]),
+    api(ApiKey::SaslHandshake, 0..=1, &[TEXT]),
     api(ApiKey::SaslAuthenticate, 0..=2, &[BYTES]),
 ];

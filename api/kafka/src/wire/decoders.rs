@@ -66,6 +66,7 @@ pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
         ApiKey::DescribeClientQuotas => DescribeClientQuotasRequest::decode(body, version).is_ok(),
         ApiKey::AlterClientQuotas => AlterClientQuotasRequest::decode(body, version).is_ok(),
         ApiKey::DescribeUserScramCredentials => DescribeUserScramCredentialsRequest::decode(body, version).is_ok(),
+        ApiKey::AlterUserScramCredentials => AlterUserScramCredentialsRequest::decode(body, version).is_ok(),
         ApiKey::ApiVersions => ApiVersionsRequest::decode(body, version).is_ok(),
         ApiKey::SaslHandshake => SaslHandshakeRequest::decode(body, version).is_ok(),
         ApiKey::SaslAuthenticate => SaslAuthenticateRequest::decode(body, version).is_ok(),

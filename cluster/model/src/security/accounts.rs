@@ -12,7 +12,7 @@ use tidegate_types::Timestamp;
 use super::acl::{Acl, Permission};
 use super::acl_index::{AclIndex, key_of};
 use super::entry::{AccountEntry, AccountRecord, IMPORT, ImportPart, ImportProgress, User};
-use super::password::{Password, Salt};
+use super::password::{Password, PasswordId, ScramChange};
 use super::principal::Principal;
 use super::quota::Rate;
 use super::revision::Revision;
@@ -48,6 +48,16 @@ pub enum AccountChange {
         groups: Option<Vec<Principal>>,
         /// The user's password; `None` leaves it unchanged.
         password: Option<Password>,
+        /// The time of the change.
+        now: Timestamp,
+    },
+    /// Sets or deletes a user's SCRAM credentials, and creates the user if it is missing. Replacing or deleting a
+    /// credential revokes the tokens that were minted with the password.
+    AlterScram {
+        principal: Principal,
+        change: ScramChange,
+        /// The password's id if the change replaces or deletes a credential.
+        new_id: PasswordId,
         /// The time of the change.
         now: Timestamp,
     },
@@ -210,10 +220,10 @@ impl Accounts {
     }
 
     /// Whether the token or password with which a client authenticated is still valid. The token must still exist. The
-    /// password must be unchanged, which is checked by comparing its salt. An argument of `None` skips that check.
-    pub fn has_origin(&self, principal: &Principal, token: Option<TokenId>, password: Option<Salt>) -> bool {
-        let salt = || Some(self.user(principal)?.password.as_ref()?.salt);
-        token.is_none_or(|id| self.token(id).is_some()) && (password.is_none() || password == salt())
+    /// password must be unchanged, which is checked by comparing its id. An argument of `None` skips that check.
+    pub fn has_origin(&self, principal: &Principal, token: Option<TokenId>, password: Option<PasswordId>) -> bool {
+        let current = || Some(self.user(principal)?.password.as_ref()?.id);
+        token.is_none_or(|id| self.token(id).is_some()) && (password.is_none() || password == current())
     }
 
     /// Whether the user still exists and has the creation time `since`, which rules out a recreated user with the same
@@ -231,6 +241,9 @@ impl Accounts {
         match change {
             AccountChange::PutUser { principal, groups, password, now } => {
                 next.put_user(principal, groups.clone(), password.clone(), *now)
+            }
+            AccountChange::AlterScram { principal, change, new_id, now } => {
+                next.alter_scram(principal, change, *new_id, *now)?;
             }
             AccountChange::DeleteUser(principal) => next.delete_user(principal)?,
             AccountChange::CreateAdmin { is_first: true, key } if self.user(&key.principal).is_some() => {
@@ -369,19 +382,39 @@ impl AccountsDraft {
         now: Timestamp,
     ) {
         if password.is_some() {
-            self.revoke(
-                self.accounts
-                    .tokens(Some(principal), None)
-                    .filter(|token| token.password.is_some())
-                    .map(Token::id)
-                    .collect(),
-            );
+            self.revoke_tokens_of_other_passwords(principal, None);
         }
         let new = || User { principal: principal.clone(), groups: Vec::new(), password: None, created_at: now };
         let old = self.accounts.user(principal).cloned().unwrap_or_else(new);
         let user = User { groups: groups.unwrap_or(old.groups), password: password.or(old.password), ..old };
         self.accounts.users.insert_mut(principal.clone(), user);
         self.keys.insert(key(b'u', principal.name()));
+    }
+
+    fn alter_scram(
+        &mut self,
+        principal: &Principal,
+        change: &ScramChange,
+        new_id: PasswordId,
+        now: Timestamp,
+    ) -> Result<(), AccountRejection> {
+        if !change.set.is_empty() {
+            self.put_user(principal, None, None, now);
+        }
+        let old = self.accounts.user(principal).cloned().ok_or(AccountRejection::UserNotFound)?;
+        let password = Password::changed(old.password.as_ref(), change, new_id);
+
+        self.revoke_tokens_of_other_passwords(principal, password.as_ref());
+        self.accounts.users.insert_mut(principal.clone(), User { password, ..old });
+        self.keys.insert(key(b'u', principal.name()));
+        Ok(())
+    }
+
+    /// Revokes the user's tokens that were minted with any password but `current`.
+    fn revoke_tokens_of_other_passwords(&mut self, principal: &Principal, current: Option<&Password>) {
+        let current = current.map(|password| password.id);
+        let is_stale = |token: &&Token| token.password.is_some() && token.password != current;
+        self.revoke(self.accounts.tokens(Some(principal), None).filter(is_stale).map(Token::id).collect());
     }
 
     fn delete_user(&mut self, principal: &Principal) -> Result<(), AccountRejection> {

@@ -6,7 +6,7 @@ use tidegate_types::Timestamp;
 
 use super::accounts::Accounts;
 use super::identity::Identity;
-use super::password::Salt;
+use super::password::PasswordId;
 use super::principal::Principal;
 use super::token::{Token, TokenId};
 
@@ -16,7 +16,7 @@ pub struct Credential {
     pub principal: Principal,
     /// The token whose revocation invalidates this credential, as in [`Identity`].
     pub token: Option<TokenId>,
-    pub password: Option<Salt>,
+    pub password: Option<PasswordId>,
     /// When the user was created, if the user is stored in the metadata. The time distinguishes the user from a later
     /// one with the same name.
     pub user_since: Option<Timestamp>,

@@ -74,13 +74,11 @@ pub struct ImportProgress {
 
 impl AccountEntry {
     /// Validates an entry that a client imports from a backup. Its principal must be well-formed. An ACL's name must
-    /// have no control characters. A password hash must not use more iterations than the cluster does.
+    /// have no control characters. A password must be well-formed, with no more iterations than the cluster uses.
     pub fn is_valid(&self) -> bool {
         let is_principal = |principal: &Principal| Principal::parse(principal.name()).is_some();
         match self {
-            Self::User(user) => {
-                is_principal(&user.principal) && user.password.as_ref().is_none_or(Password::has_usual_cost)
-            }
+            Self::User(user) => is_principal(&user.principal) && user.password.as_ref().is_none_or(Password::is_valid),
             Self::Token(token) => is_principal(&token.principal),
             Self::Acl(acl) => is_principal(&acl.principal) && !acl.name.chars().any(char::is_control),
             Self::Quota(principal, _) => is_principal(principal),

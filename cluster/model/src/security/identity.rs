@@ -10,7 +10,7 @@ use tidegate_types::{Timestamp, TopicName};
 use super::accounts::Accounts;
 use super::acl::{Acl, Operation, Operations, Permission, Resource, ResourceType};
 use super::entry::User;
-use super::password::Salt;
+use super::password::PasswordId;
 use super::principal::Principal;
 use super::scope::{NamePattern, Scope};
 use super::token::{Token, TokenId, TokenKind};
@@ -55,8 +55,8 @@ pub struct Identity {
     pub method: Method,
     /// The token whose revocation invalidates this identity.
     pub token: Option<TokenId>,
-    /// The salt of the password that was used. Changing the password invalidates this identity.
-    pub password: Option<Salt>,
+    /// The id of the password that was used. Changing the password invalidates this identity.
+    pub password: Option<PasswordId>,
     /// When the user was created, so that deleting or recreating the user invalidates this identity. Set only if the
     /// client authenticated with neither a token nor a password.
     pub user_since: Option<Timestamp>,
@@ -86,7 +86,7 @@ impl Identity {
 
     pub fn of_user(user: &User) -> Self {
         Self {
-            password: user.password.as_ref().map(|it| it.salt),
+            password: user.password.as_ref().map(|it| it.id),
             ..Self::new(Method::Password, user.principal.clone(), Vec::new(), None)
         }
     }

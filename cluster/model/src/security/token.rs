@@ -6,7 +6,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
-use super::password::{Salt, sha256};
+use super::password::{PasswordId, sha256};
 use super::principal::Principal;
 use super::quota::Rate;
 use super::scope::{Scope, WriteRule};
@@ -157,9 +157,9 @@ pub struct Token {
     /// The token that minted this token. Revoking the parent also revokes this token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<TokenId>,
-    /// The salt of the password with which the token was minted. Changing the password revokes the token.
+    /// The id of the password with which the token was minted. Changing the password revokes the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password: Option<Salt>,
+    pub password: Option<PasswordId>,
     pub created_at: Timestamp,
     /// When the token expires; `None` if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]

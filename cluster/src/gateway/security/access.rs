@@ -9,7 +9,7 @@ use tidegate_machines::groups::compile;
 use tidegate_model::error::Error;
 use tidegate_model::metadata::command::{Command, CommandRejection};
 use tidegate_model::security::logins::{Attempt, FailedLogins, Login};
-use tidegate_model::security::password::{Password, ScramParameters};
+use tidegate_model::security::password::{ScramCredential, ScramMechanism};
 use tidegate_model::security::principal::Principal;
 use tidegate_model::security::{
     AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation,
@@ -121,47 +121,52 @@ impl Gateway {
     /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`;
     /// [`Error::Overloaded`].
     pub async fn verify_password(&self, name: &str, text: &str, host: IpAddr) -> Result<Identity, Error> {
-        let (identity, password) = self.password_of(name);
+        let (identity, password) = self.password_of(name, None);
         let guess = password.fingerprint(name, text);
         let text = text.to_owned();
         let is_correct = self.check_guess(name, host, guess, move || password.matches(&text)).await?;
         Ok(identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?)
     }
 
-    /// The parameters that a SCRAM-SHA-256 client needs to hash its password. They do not reveal whether the user
-    /// exists.
-    pub fn scram_parameters(&self, name: &str) -> ScramParameters {
-        let (_, password) = self.password_of(name);
-        password.parameters()
+    /// The salt and the iteration count with which a SCRAM client must hash its password. An unknown user gets values
+    /// like those of a password that the node has hashed.
+    pub fn scram_parameters(&self, name: &str, mechanism: ScramMechanism) -> (Vec<u8>, u32) {
+        let (_, credential) = self.password_of(name, Some(mechanism));
+        (credential.salt, credential.iterations.get())
     }
 
-    /// Checks a client's SCRAM-SHA-256 proof over the messages in `signed`. Returns the identity, and the node's
-    /// signature.
+    /// Checks a client's SCRAM proof over the messages in `signed`. Returns the identity, and the node's signature.
     ///
     /// # Errors
     /// As [`Gateway::verify_password`].
     pub async fn verify_scram(
         &self,
         name: &str,
+        mechanism: ScramMechanism,
         signed: &str,
-        proof: [u8; 32],
+        proof: &[u8],
         host: IpAddr,
     ) -> Result<(Identity, Vec<u8>), Error> {
-        let (identity, password) = self.password_of(name);
-        let guess = password.key_of_proof(signed, proof);
-        let matches = password.has_key(&guess);
+        let (identity, credential) = self.password_of(name, Some(mechanism));
+        let checked = credential.check_proof(signed, proof);
+        let matches = checked.is_correct;
         // Check `matches` too, because the same guess may be cached as correct for another user.
-        let is_correct = self.check_guess(name, host, guess, move || matches).await? && matches;
-        Ok((identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?, password.sign(signed)))
+        let is_correct = self.check_guess(name, host, checked.fingerprint, move || matches).await? && matches;
+        Ok((identity.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?, credential.sign(signed)))
     }
 
-    /// Returns a user's identity and password hash. A user without a password gets a dummy hash that nothing matches,
-    /// with the same salt on all nodes, so that logins do not reveal which users exist.
-    fn password_of(&self, name: &str) -> (Option<Identity>, Password) {
+    /// Returns a user's identity, and its credential for `mechanism`, or for any mechanism if that is `None`. A user
+    /// without such a credential gets a dummy that nothing matches, with the same salt on all nodes, so that logins do
+    /// not reveal which users exist.
+    fn password_of(&self, name: &str, mechanism: Option<ScramMechanism>) -> (Option<Identity>, ScramCredential) {
         let salt = self.metadata().image.secret.map(|secret| secret.salt_of(name)).unwrap_or_default();
-        let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
-        let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::unknown(salt));
-        (user.map(|user| Identity::of_user(&user)), password)
+        let dummy = ScramCredential::unknown(mechanism.unwrap_or(ScramMechanism::Sha256), &salt);
+
+        let accounts = self.accounts();
+        let user = Principal::local_user(name).and_then(|principal| accounts.user(&principal));
+        let is_wanted = |own: &&ScramCredential| mechanism.is_none_or(|wanted| own.mechanism == wanted);
+        let credential = user.and_then(|user| user.password.as_ref()?.credentials().iter().find(is_wanted));
+        (user.map(Identity::of_user), credential.cloned().unwrap_or(dummy))
     }
 
     /// Whether a login attempt is correct. Failed attempts are counted.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidegate_model::error::Error;
 use tidegate_model::metadata::command::CommandRejection;
 use tidegate_model::security::identity::Subject;
-use tidegate_model::security::password::Password;
+use tidegate_model::security::password::{Password, ScramChange};
 use tidegate_model::security::principal::Principal;
 use tidegate_model::security::{
     AUDIT_TOPIC, AccessError, AccountChange, AccountRejection, Accounts, Acl, AuditKind, AuditedRequest,
@@ -172,12 +172,12 @@ impl Gateway {
         password: Option<String>,
     ) -> Result<(User, bool), Error> {
         self.authorize_administrator()?;
-        let salt = random()?;
+        let id = random()?;
         let is_new = self.accounts().user(&principal).is_none();
         let password = match password {
             Some(text) => {
                 let hashed =
-                    self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
+                    self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, id));
                 Some(hashed.await.ok_or(Error::Overloaded { what: "password checks" })?)
             }
             None => None,
@@ -190,6 +190,15 @@ impl Gateway {
         })
         .await?;
         Ok((self.accounts().user(&principal).cloned().ok_or(AccessError::UserNotFound)?, is_new))
+    }
+
+    /// Sets or deletes a user's SCRAM credentials. Setting a credential creates the user if it is missing.
+    ///
+    /// # Errors
+    /// [`AccessError`], [`Error::Invalid`] for too many users, or a quorum error.
+    pub async fn alter_scram_credentials(&self, principal: Principal, change: ScramChange) -> Result<(), Error> {
+        self.authorize_administrator()?;
+        self.change_accounts(AccountChange::AlterScram { principal, change, new_id: random()?, now: self.now() }).await
     }
 
     /// Deletes a user with its tokens, ACLs and quota.

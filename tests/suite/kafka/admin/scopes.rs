@@ -169,6 +169,7 @@ fn administration_rows() -> Vec<Row> {
         AlterClientQuotasRequest 1 { entries [entity [entity_type: named("user"), entity_name: Some(named("ann"))],
             ops [key: named("producer_byte_rate"), value: 1e6]] }
         DescribeUserScramCredentialsRequest 0 {}
+        AlterUserScramCredentialsRequest 0 { deletions [name: named("ann"), mechanism: 1] }
     }
 }
 

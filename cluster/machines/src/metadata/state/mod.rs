@@ -381,7 +381,8 @@ impl MetadataState {
         self.image_mut().accounts = Arc::new(accounts);
         changes.keys.extend(keys.into_iter().map(MetadataKey::Account));
 
-        if matches!(change, AccountChange::PutUser { .. } | AccountChange::Import(_)) {
+        if matches!(change, AccountChange::PutUser { .. } | AccountChange::AlterScram { .. } | AccountChange::Import(_))
+        {
             self.bind_queues_to_users(changes);
         }
         if let AccountChange::DeleteUser(user) = change {

@@ -1,10 +1,11 @@
 //! Tests ACLs, scopes, tokens and quotas against simple models and tables of expected results.
 
 mod kafka;
+mod passwords;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::num::{NonZeroU32, NonZeroU64};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -12,7 +13,6 @@ use tidegate_types::Timestamp;
 
 use super::entry::AccountRecord;
 use super::identity::Subject;
-use super::password::Password;
 use super::principal::Principal;
 use super::quota::RequestKind::{Ending, Ordinary};
 use super::quota::{Meters, Refusal, admit, charge};
@@ -251,7 +251,10 @@ fn accounts_keep_their_bytes() {
     );
     let hash = format!("{:?}", [1; 32]).replace(' ', "");
     let salt = format!("{:?}", [2; 16]).replace(' ', "");
-    let password = format!(r#"{{"salt":{salt},"iterations":4096,"stored_key":{hash},"server_key":{hash}}}"#);
+    let scram =
+        format!(r#"{{"mechanism":"sha256","salt":{salt},"iterations":4096,"stored_key":{hash},"server_key":{hash}}}"#);
+    let password = format!(r#"{{"id":{salt},"is_hashed_by_node":true,"credentials":[{scram}]}}"#);
+    let change = format!(r#"{{"set":[{scram}],"delete":["sha512"]}}"#);
     let token = [
         &format!(r#"{{"hash":{hash},"kind":{{"ticket":{{"path":"/","redeem_by":3}}}},"principal":"User:a","groups":["Group:g"],"#),
         &format!(r#""name":"n","parent":7,"password":{salt},"created_at":1,"expires_at":2,"#),
@@ -261,6 +264,7 @@ fn accounts_keep_their_bytes() {
     .concat();
     for json in [
         format!(r#"{{"put_user":{{"principal":"User:a","groups":["Group:g"],"password":{password},"now":5}}}}"#),
+        format!(r#"{{"alter_scram":{{"principal":"User:a","change":{change},"new_id":{salt},"now":5}}}}"#),
         r#"{"delete_user":"User:a"}"#.to_owned(),
         format!(r#"{{"create_admin":{{"key":{token},"is_first":true}}}}"#),
         format!(r#"{{"create_token":{token}}}"#),
@@ -284,22 +288,6 @@ fn accounts_keep_their_bytes() {
         accounts.restore(serde_json::from_str::<AccountRecord>(&json).unwrap());
         assert_eq!(serde_json::to_string(&accounts.record(key.as_bytes()).unwrap()).unwrap(), json);
     }
-}
-
-/// The keys are those of the example in RFC 7677, section 3, as Python's `hashlib` and `hmac` compute them.
-#[test]
-fn passwords_are_stored_as_in_scram() {
-    use base64::Engine as _;
-    let decode = |text: &str| base64::engine::general_purpose::STANDARD.decode(text).unwrap();
-    let password = Password::derive(
-        "pencil",
-        decode("W22ZaJ0SNY7soEsUEjb6gQ==").try_into().unwrap(),
-        NonZeroU32::new(4_096).unwrap(),
-    );
-    let stored = serde_json::to_value(&password).unwrap();
-    assert_eq!(stored["stored_key"], serde_json::json!(decode("WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=")));
-    assert_eq!(stored["server_key"], serde_json::json!(decode("wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=")));
-    assert!(password.matches("pencil") && !password.matches("pencils"));
 }
 
 /// Over time a rate admits its number of requests and one burst. A refusal by one meter uses up nothing in another.

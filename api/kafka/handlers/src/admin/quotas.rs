@@ -1,4 +1,4 @@
-//! Handles `DescribeClientQuotas`, `AlterClientQuotas` and `DescribeUserScramCredentials`. Only users have quotas.
+//! Handles `DescribeClientQuotas` and `AlterClientQuotas`. Only users have quotas.
 
 use std::collections::HashSet;
 use std::num::NonZeroU64;
@@ -6,28 +6,23 @@ use std::num::NonZeroU64;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use kafka_protocol::messages::describe_user_scram_credentials_response::{
-    CredentialInfo, DescribeUserScramCredentialsResult,
-};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, alter_client_quotas_request,
-    alter_client_quotas_response,
+    alter_client_quotas_request, alter_client_quotas_response,
 };
 use serde_json::json;
 use tidegate_cluster::{Gateway, Principal};
 use tidegate_kafka::context::Context;
 use tidegate_kafka::errors::text;
-use tidegate_model::security::{Rate, User};
+use tidegate_model::security::Rate;
 
-use super::items::{Status, check_count, distinct};
+use super::items::{Status, distinct};
 
 const USER: &str = "user";
 const BYTES_IN: &str = "producer_byte_rate";
 const BYTES_OUT: &str = "consumer_byte_rate";
 /// The maximum quota value: the largest integer that JSON and a double represent exactly.
 const RATE_MAX: f64 = 9_007_199_254_740_991.0;
-const SCRAM_SHA_256: i8 = 1;
 
 // Kafka's codes for the match type of a filter component.
 const EXACT: i8 = 0;
@@ -156,41 +151,4 @@ async fn alter_quota(
 fn read_limit(value: f64) -> Result<NonZeroU64, Status> {
     let limit = value.clamp(0.0, RATE_MAX).to_string().parse();
     limit.map_err(|_| Status::invalid(format!("a quota must be a positive integer, not {value}")))
-}
-
-pub(crate) async fn describe_user_scram_credentials(
-    context: &Context,
-    request: DescribeUserScramCredentialsRequest,
-) -> DescribeUserScramCredentialsResponse {
-    let results = describe_passwords(&context.gateway, request);
-    let Status { code, message } = Status::of(&results);
-    DescribeUserScramCredentialsResponse::default()
-        .with_error_code(code)
-        .with_error_message(message)
-        .with_results(results.unwrap_or_default())
-}
-
-fn describe_passwords(
-    gateway: &Gateway,
-    request: DescribeUserScramCredentialsRequest,
-) -> Result<Vec<DescribeUserScramCredentialsResult>, Status> {
-    let accounts = gateway.describe_accounts()?;
-    let result = |name| DescribeUserScramCredentialsResult::default().with_user(name).with_error_message(None);
-    let describe = |user: &User| {
-        let iterations = user.password.as_ref()?.parameters().iterations.cast_signed();
-        let info = CredentialInfo::default().with_mechanism(SCRAM_SHA_256).with_iterations(iterations);
-        Some(result(text(user.principal.short_name())).with_credential_infos(vec![info]))
-    };
-
-    let Some(named) = request.users.filter(|named| !named.is_empty()) else {
-        return Ok(accounts.users(None).filter_map(describe).collect());
-    };
-    check_count(named.len(), "users")?;
-    let results = distinct(&named, |user| &user.name).into_iter().map(|(user, admitted)| {
-        let found = Principal::local_user(&user.name).and_then(|principal| describe(accounts.user(&principal)?));
-        let found =
-            admitted.or(Err(ResponseError::DuplicateResource)).and(found.ok_or(ResponseError::ResourceNotFound));
-        found.unwrap_or_else(|error| result(user.name.clone()).with_error_code(error.code()))
-    });
-    Ok(results.collect())
 }
