@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::limits;
-use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType};
+use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType, without_effect};
 
 /// The definition of a cluster-wide config, which corresponds to a broker config in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +76,22 @@ const OWN: &[ConfigDefinition] = &[
     topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not replicated a record is removed from the in-sync replicas, in ms."),
     topic_config::define(TRANSACTION_TIMEOUT, ConfigType::Integer { min: 1, max: 900_000 }, "900000", "Maximum timeout that a transaction can request, in ms."),
 ];
+
+/// Configs of Kafka's brokers for components that Tidegate does not have, with the defaults of Kafka 4.4. They are
+/// stored for the same reason as [`topic_config::WITHOUT_EFFECT`].
+const OF_KAFKA: [ConfigDefinition; 10] = [
+    without_effect("background.threads", from(1), "10"),
+    without_effect("leader.replication.throttled.rate", ANY_COUNT, "9223372036854775807"),
+    without_effect("log.cleaner.threads", from(0), "1"),
+    without_effect("num.io.threads", from(1), "8"),
+    without_effect("num.network.threads", from(1), "3"),
+    without_effect("num.replica.fetchers", from(1), "1"),
+    without_effect("replica.alter.log.dirs.io.max.bytes.per.second", ANY_COUNT, "9223372036854775807"),
+    without_effect("sasl.kerberos.min.time.before.relogin", ANY_COUNT, "60000"),
+    without_effect("sasl.kerberos.ticket.renew.jitter", ConfigType::Ratio, "0.05"),
+    without_effect("sasl.kerberos.ticket.renew.window.factor", ConfigType::Ratio, "0.8"),
+];
+const ANY_COUNT: ConfigType = ConfigType::Integer { min: 0, max: i64::MAX };
 
 const fn own(name: &'static str) -> ClusterConfigDefinition {
     ClusterConfigDefinition { name, topic_config: None }
@@ -156,7 +172,7 @@ impl ClusterConfigDefinition {
 
     /// Returns the definition that holds the config's type, default value and description.
     fn details(self) -> Option<&'static ConfigDefinition> {
-        self.topic().or_else(|| OWN.iter().find(|own| own.name == self.name))
+        self.topic().or_else(|| OWN.iter().chain(&OF_KAFKA).find(|own| own.name == self.name))
     }
 
     /// The type of the value.
@@ -190,7 +206,7 @@ impl ClusterConfigDefinition {
 
     /// Whether this version of Tidegate implements the config fully, partly or not at all.
     pub fn effect(self) -> ConfigEffect {
-        self.topic().map_or(ConfigEffect::Full, |topic| topic.effect)
+        self.details().map_or(ConfigEffect::Full, |details| details.effect)
     }
 
     fn accepts(self, value: &str) -> bool {
@@ -223,7 +239,7 @@ pub struct Resolved {
     /// The config name that the user gave. It may be an alias with a larger unit, such as `log.retention.hours`.
     pub given: &'static str,
     /// The definition of the config that the given name refers to.
-    pub definition: &'static ClusterConfigDefinition,
+    pub definition: ClusterConfigDefinition,
     /// The factor from the given unit to the stored unit.
     pub unit: i64,
     /// The config's value, converted to the unit in which it is stored.
@@ -231,9 +247,19 @@ pub struct Resolved {
 }
 
 /// Looks up a cluster config by its name, or by an alias such as `log.retention.hours`.
-pub fn definition(name: &str) -> Option<&'static ClusterConfigDefinition> {
-    let own = ALIASES.iter().find(|alias| alias.name == name).map_or(name, |alias| alias.stored_as);
-    DEFINITIONS.iter().find(|definition| definition.name == own)
+pub fn definition(name: &str) -> Option<ClusterConfigDefinition> {
+    let stored_as = ALIASES.iter().find(|alias| alias.name == name).map_or(name, |alias| alias.stored_as);
+    all().find(|definition| definition.name == stored_as)
+}
+
+fn all() -> impl Iterator<Item = ClusterConfigDefinition> {
+    DEFINITIONS.iter().copied().chain(OF_KAFKA.map(|details| own(details.name)))
+}
+
+/// The configs to show for a cluster that has set `config`. A config without an effect is shown only if it is set.
+pub fn listed(config: Option<&BTreeMap<String, String>>) -> impl Iterator<Item = ClusterConfigDefinition> {
+    let is_set = move |name| config.is_some_and(|config| config.contains_key(name));
+    all().filter(move |definition| definition.effect() != ConfigEffect::None || is_set(definition.name))
 }
 
 /// Checks a name and a value, and converts the value to the stored unit.

@@ -69,11 +69,19 @@ pub enum ConfigType {
     Boolean,
     /// Any number of IP networks, separated by commas.
     Networks,
+    /// `*`, or any number of pairs `PARTITION:NODE`, separated by commas.
+    Replicas,
+    /// This value and no other.
+    Only(&'static str),
 }
+
+/// Maximum size of a [`ConfigType::Replicas`] value, which is the limit for a string in the Kafka protocol.
+const REPLICAS_BYTES_MAX: usize = 32_767;
 
 impl fmt::Display for ConfigType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Integer { min: i64::MIN, max: i64::MAX } => f.write_str("a whole number"),
             Self::Integer { min, max: i64::MAX } => write!(f, "a whole number from {min}"),
             Self::Integer { min, max } => write!(f, "a whole number from {min} to {max}"),
             Self::Ratio => f.write_str("a number from 0 to 1"),
@@ -81,6 +89,8 @@ impl fmt::Display for ConfigType {
             Self::ListOf(words) => write!(f, "some of {}, separated by commas", words.join(", ")),
             Self::Boolean => f.write_str("true or false"),
             Self::Networks => f.write_str("networks such as 10.0.0.0/8 or fd00::/8, separated by commas"),
+            Self::Replicas => f.write_str("* or pairs of a partition and a node such as 0:1, separated by commas"),
+            Self::Only(value) => write!(f, "{value} (other values are not supported)"),
         }
     }
 }
@@ -94,6 +104,12 @@ impl ConfigType {
             Self::ListOf(words) => value.is_empty() || value.split(',').all(|word| words.contains(&word.trim())),
             Self::Boolean => matches!(value, "true" | "false"),
             Self::Networks => networks(value).is_some(),
+            Self::Replicas => {
+                let is_number = |text: &str| text.trim().parse::<u32>().is_ok();
+                let is_pair = |pair: &str| pair.split_once(':').is_some_and(|(a, b)| is_number(a) && is_number(b));
+                matches!(value, "" | "*") || (value.len() <= REPLICAS_BYTES_MAX && value.split(',').all(is_pair))
+            }
+            Self::Only(only) => value == only,
         }
     }
 }
@@ -177,8 +193,20 @@ pub(crate) const fn define(
     ConfigDefinition { name, kind, default, description, effect: ConfigEffect::Full }
 }
 
+/// Defines one of Kafka's configs that is stored but has no effect.
+pub(crate) const fn without_effect(name: &'static str, kind: ConfigType, default: &'static str) -> ConfigDefinition {
+    let description = "A Kafka config that is stored, but has no effect.";
+    ConfigDefinition { name, kind, default, description, effect: ConfigEffect::None }
+}
+
+const fn only_default(name: &'static str, default: &'static str) -> ConfigDefinition {
+    without_effect(name, ConfigType::Only(default), default)
+}
+
 /// The largest `long`, which means "never" in Kafka.
 const NEVER: &str = "9223372036854775807";
+/// A smaller `segment.index.bytes` acts as this value.
+const INDEX_BYTES_MIN: u64 = 1024;
 
 /// The name of the config for the default encoding of record values: JSON, text or bytes. HTTP readers receive a value
 /// in this encoding if the value's producer did not specify one.
@@ -200,7 +228,7 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("idempotency.window.ms", ConfigType::Integer { min: 1_000, max: 604_800_000 }, "600000", "How long a partition stores an Idempotency-Key after its records were written, in ms."),
     define("index.interval.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "4096", "Size of the log between two entries of the offset index, in bytes."),
     define("max.compaction.lag.ms", at_least(1), NEVER, "Maximum time between writing a record and compacting it, in ms."),
-    define("max.message.bytes", ConfigType::Integer { min: 0, max: limits::BATCH_BYTES_MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes."),
+    define("max.message.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes. A value above 32 MiB acts as 32 MiB."),
     define("message.timestamp.after.max.ms", at_least(0), "3600000", "Maximum time by which a record's timestamp can be later than the node's clock, in ms."),
     define("message.timestamp.before.max.ms", at_least(0), NEVER, "Maximum time by which a record's timestamp can be earlier than the node's clock, in ms."),
     define("message.timestamp.type", ConfigType::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime", "Source of records' timestamps: the producer (CreateTime) or the leader's clock at the time of writing (LogAppendTime)."),
@@ -208,13 +236,35 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("min.compaction.lag.ms", at_least(0), "0", "Minimum time between writing a record and compacting it, in ms."),
     define("min.insync.replicas", ConfigType::Integer { min: 1, max: i32::MAX as i64 }, "1", "Minimum number of in-sync replicas for a write with acks=all to be accepted. Unlike in Kafka, the default is a majority of the partition's replicas: 1 of 1, 2 of 2 or 3, and 3 of 4 or 5."),
     define(QUEUE_HOLD, at_least(0), "2592000000", "How long past retention.ms a record is kept if a queue has not finished it, in ms. It is also the maximum delivery delay of a record."),
-    define("retention.bytes", at_least(-1), "-1", "Maximum size of a partition in bytes. When it is exceeded, the oldest segments are deleted; -1 means no limit."),
+    define("retention.bytes", at_least(i64::MIN), "-1", "Maximum size of a partition in bytes. When it is exceeded, the oldest segments are deleted; a negative value means no limit."),
     define("retention.ms", at_least(-1), "604800000", "How long records are kept after they were written, in ms. Record timestamps are ignored; -1 means no limit."),
     define("segment.bytes", ConfigType::Integer { min: limits::SEGMENT_BYTES_MIN as i64, max: limits::SEGMENT_BYTES_MAX as i64 }, "1073741824", "Maximum size of a segment in bytes. When it is reached, a new segment starts."),
-    define("segment.index.bytes", ConfigType::Integer { min: 1024, max: i32::MAX as i64 }, "10485760", "Maximum size of a segment's index in bytes. When it is reached, a new segment starts."),
+    define("segment.index.bytes", ConfigType::Integer { min: 4, max: i32::MAX as i64 }, "10485760", "Maximum size of a segment's index in bytes. When it is reached, a new segment starts. A value below 1024 acts as 1024."),
     define("segment.ms", at_least(1), "604800000", "Maximum time for which a segment is written, in ms. When it is reached, a new segment starts. Record timestamps are ignored."),
     define("unclean.leader.election.enable", ConfigType::Boolean, "false", "Whether an out-of-sync replica can become the leader if no other replica can, which may lose acknowledged records. Even if false, the longest log is elected uncleanly when all replicas have reported their logs and none is intact, unless the eligible replicas are all empty, unreadable or older copies."),
     define(VALUE_ENCODING, ConfigType::OneOf(&["unknown", "json", "text", "bytes"]), "unknown", "Encoding in which HTTP readers receive values that were written without an encoding, for example by Kafka clients. The stored bytes do not change."),
+];
+
+/// The topic configs of Kafka 4.4 that Tidegate does not implement, with Kafka's defaults. They are stored all the same,
+/// because tools such as Terraform repeat a change until they read back what they wrote.
+pub const WITHOUT_EFFECT: &[ConfigDefinition] = &[
+    only_default("compression.gzip.level", "-1"),
+    only_default("compression.lz4.level", "9"),
+    only_default("compression.zstd.level", "3"),
+    only_default("errors.deadletterqueue.group.enable", "false"),
+    // The throttle applies to all replicas that a reassignment adds, so it needs no list.
+    without_effect("follower.replication.throttled.replicas", ConfigType::Replicas, ""),
+    without_effect("leader.replication.throttled.replicas", ConfigType::Replicas, ""),
+    only_default("local.retention.bytes", "-2"),
+    only_default("local.retention.ms", "-2"),
+    only_default("max.decompressed.message.bytes", "2147483639"),
+    only_default("preallocate", "false"),
+    only_default("remote.copy.lag.bytes", "-1"),
+    only_default("remote.copy.lag.ms", "0"),
+    only_default("remote.log.copy.disable", "false"),
+    only_default("remote.log.delete.on.disable", "false"),
+    only_default("remote.storage.enable", "false"),
+    only_default("segment.jitter.ms", "0"),
 ];
 
 /// Why a config was refused.
@@ -236,7 +286,7 @@ pub enum ConfigError {
 
 /// Looks up the definition of the topic config `name`.
 pub fn definition(name: &str) -> Option<&'static ConfigDefinition> {
-    DEFINITIONS.iter().find(|d| d.name == name)
+    DEFINITIONS.iter().chain(WITHOUT_EFFECT).find(|d| d.name == name)
 }
 
 /// Whether setting the topic config `name` has an effect in this version.
@@ -363,7 +413,9 @@ impl TopicConfig {
             key_window_entries: usize::try_from(integer("idempotency.window.entries")).unwrap_or_default(),
             key_window_ms: integer("idempotency.window.ms"),
             index_interval_bytes: unsigned("index.interval.bytes"),
-            batch_bytes_max: usize::try_from(integer("max.message.bytes")).unwrap_or_default(),
+            batch_bytes_max: usize::try_from(integer("max.message.bytes"))
+                .unwrap_or_default()
+                .min(limits::BATCH_BYTES_MAX),
             timestamp_type: match get("message.timestamp.type") {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
@@ -374,7 +426,7 @@ impl TopicConfig {
             retention_bytes: bounded("retention.bytes").map(i64::unsigned_abs),
             file_delete_delay_ms: unsigned("file.delete.delay.ms"),
             segment_bytes: unsigned("segment.bytes"),
-            segment_index_bytes: unsigned("segment.index.bytes"),
+            segment_index_bytes: unsigned("segment.index.bytes").max(INDEX_BYTES_MIN),
             queue_hold_ms: integer(QUEUE_HOLD),
             segment_ms: unsigned("segment.ms"),
             value_encoding: Encoding::from_config(get(VALUE_ENCODING)),
@@ -404,7 +456,7 @@ mod tests {
     /// Every default is accepted by its own config. Names are ordered and distinct.
     #[test]
     fn defaults_are_valid() {
-        for d in DEFINITIONS {
+        for d in DEFINITIONS.iter().chain(WITHOUT_EFFECT) {
             assert_eq!(check(d.name, d.default), Ok(()), "{}", d.name);
         }
         assert!(DEFINITIONS.is_sorted_by(|a, b| a.name < b.name));
@@ -418,7 +470,7 @@ mod tests {
     /// There is a warning for a config exactly if it has no effect or only a partial one.
     #[test]
     fn configs_without_effect_have_a_warning() {
-        for definition in DEFINITIONS {
+        for definition in DEFINITIONS.iter().chain(WITHOUT_EFFECT) {
             let said = caution(definition.name);
             match definition.effect {
                 ConfigEffect::Full => assert_eq!(said, None),
@@ -433,6 +485,18 @@ mod tests {
         assert!(acts("a.newer.key") && caution("a.newer.key").is_none());
     }
 
+    /// A value that only Kafka can honour is accepted, and acts as the nearest value that Tidegate supports.
+    #[test]
+    fn kafkas_wider_ranges_are_limited() {
+        let given = [("max.message.bytes", "52428800"), ("segment.index.bytes", "4"), ("retention.bytes", "-2")];
+        let overrides = given.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let config = TopicConfig::from_overrides(&overrides).unwrap();
+        assert_eq!(
+            (config.batch_bytes_max, config.segment_index_bytes, config.retention_bytes),
+            (32 << 20, 1024, None)
+        );
+    }
+
     /// A value outside the bounds is refused, and the error has the bounds.
     #[test]
     fn values_out_of_bounds_are_refused() {
@@ -444,6 +508,8 @@ mod tests {
             ("cleanup.policy", ","),
             ("cleanup.policy", "compact,purge"),
             ("durability", "none"),
+            ("preallocate", "true"),
+            ("leader.replication.throttled.replicas", "0:1,2"),
             ("min.cleanable.dirty.ratio", "NaN"),
             ("unclean.leader.election.enable", "yes"),
         ] {

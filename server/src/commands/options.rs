@@ -117,7 +117,8 @@ fn bounds_of(kind: topic_config::ConfigType) -> Value {
         ConfigType::Ratio => json!({"type": "number", "min": 0, "max": 1}),
         ConfigType::OneOf(words) => json!({"type": "string", "values": words}),
         ConfigType::ListOf(words) => json!({"type": "list", "values": words}),
-        ConfigType::Networks => json!({"type": "list"}),
+        ConfigType::Networks | ConfigType::Replicas => json!({"type": "list"}),
+        ConfigType::Only(value) => json!({"type": "string", "values": [value]}),
         ConfigType::Boolean => json!({"type": "boolean"}),
     }
 }

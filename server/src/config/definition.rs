@@ -4,6 +4,7 @@
 use std::fmt;
 
 use tidegate_types::suggest::nearest;
+use tidegate_types::topic_config::ConfigEffect;
 use tidegate_types::{cluster_config, limits};
 
 /// The type of a node config's values.
@@ -242,7 +243,7 @@ pub(super) fn meaning(name: &str) -> ResolvedName {
     if let Some(definition) = DEFINITIONS.iter().find(|d| d.name == own) {
         return ResolvedName::Key(definition);
     }
-    if cluster_config::definition(name).is_some() {
+    if cluster_config::definition(name).is_some_and(|definition| definition.effect() != ConfigEffect::None) {
         return ResolvedName::Cluster;
     }
     if WITHOUT_MEANING.iter().any(|key| *key == name || (key.ends_with('.') && name.starts_with(key))) {

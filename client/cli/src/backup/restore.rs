@@ -14,6 +14,7 @@ use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::progress::Progress;
 use tidegate_transfer::terminal::output::{Field, Output, styled_table};
 use tidegate_types::ErrorCode;
+use tidegate_types::cluster_config;
 use tidegate_types::topic_config::definition;
 
 use super::accounts::{self, AccountOptions};
@@ -376,9 +377,12 @@ impl Run<'_> {
 
         let mut change = BTreeMap::new();
         for (key, value) in &backup.cluster_config {
+            // A config without an effect is listed only if it is set.
+            let is_unlisted = !present.is_empty() && cluster_config::definition(key).is_some();
+            let is_unset = present.get(key).map_or(is_unlisted, |own| own.source == "default");
             match present.get(key) {
+                _ if is_new && is_unset => _ = change.insert(key.clone(), Some(value.clone())),
                 Some(own) if own.value == *value => {}
-                Some(own) if is_new && own.source == "default" => _ = change.insert(key.clone(), Some(value.clone())),
                 _ => self.leave_out(&format!("{key}={value} of the cluster; `tidegate cluster config` can set it")),
             }
         }

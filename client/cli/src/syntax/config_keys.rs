@@ -45,7 +45,11 @@ const fn accepted_words(kind: ConfigType) -> &'static [&'static str] {
     match kind {
         ConfigType::OneOf(words) | ConfigType::ListOf(words) => words,
         ConfigType::Boolean => &["true", "false"],
-        ConfigType::Integer { .. } | ConfigType::Ratio | ConfigType::Networks => &[],
+        ConfigType::Integer { .. }
+        | ConfigType::Ratio
+        | ConfigType::Networks
+        | ConfigType::Replicas
+        | ConfigType::Only(_) => &[],
     }
 }
 

@@ -191,7 +191,7 @@ pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<St
     let named: BTreeSet<_> =
         wanted.keys().filter_map(|name| cluster_config::definition(name)).map(|definition| definition.name).collect();
     let mut changes = Vec::new();
-    for definition in cluster_config::DEFINITIONS.iter().filter(|definition| named.contains(definition.name)) {
+    for definition in named.into_iter().filter_map(cluster_config::definition) {
         let before = live.get(definition.name);
         let value = set.get(definition.name);
         let after = value.cloned().unwrap_or_else(|| definition.default().to_owned());

@@ -105,6 +105,7 @@ fn users_have_quotas_and_passwords() {
             (quota("user", Some("bob"), "consumer_byte_rate", None), 0),
             (quota("user", Some("bob"), "producer_byte_rate", Some(1.0)).with_validate_only(true), 0),
             (quota("user", Some("bob"), "producer_byte_rate", Some(1.5)), 42),
+            (quota("user", Some("bob"), "producer_byte_rate", Some(1e18)), 42),
             (quota("user", Some("bob"), "request_percentage", Some(1.0)), 42),
             (quota("client-id", Some("bob"), "producer_byte_rate", Some(1.0)), 42),
         ] {

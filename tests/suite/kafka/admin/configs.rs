@@ -10,6 +10,7 @@ use tidegate_tests::kafka::Client;
 use tidegate_tests::process::Process;
 
 use super::{BROKER, DELETE, GROUP, SET, TOPIC, alter, change, create, get, start, text, topic, user};
+use crate::backup::accounts::Vault;
 use crate::security::audited;
 
 const APPEND: i8 = 2;
@@ -49,10 +50,14 @@ fn topic_configs_take_kafkas_values() {
         (9, "retention.ms", "1", 42, "604800000 from 5"),
         (SET, "unclean.leader.election.enable", " False", 0, "false from 1"),
         (SET, "max.message.bytes", "512", 0, "512 from 1"),
-        (SET, "max.message.bytes", "104857600", 0, "33554432 from 1"),
-        (SET, "remote.storage.enable", "false", 0, "false from 5"),
-        (SET, "remote.storage.enable", "true", 40, "false from 5"),
-        (SET, "leader.replication.throttled.replicas", "0:1", 0, " from 5"),
+        (SET, "max.message.bytes", "104857600", 0, "104857600 from 1"),
+        (SET, "segment.index.bytes", "100", 0, "100 from 1"),
+        (SET, "retention.bytes", "-2", 0, "-2 from 1"),
+        (SET, "remote.storage.enable", "False", 0, "false from 1"),
+        (SET, "remote.storage.enable", "true", 40, "false from 1"),
+        (SET, "leader.replication.throttled.replicas", "0:1", 0, "0:1 from 1"),
+        (APPEND, "leader.replication.throttled.replicas", "1:2", 0, "0:1,1:2 from 1"),
+        (DELETE, "leader.replication.throttled.replicas", "", 0, " from 5"),
     ] {
         assert_eq!(alter(&mut client, TOPIC, "t", &[(operation, config, value)]), code, "{config}={value}");
         assert_eq!(shown(&mut client, TOPIC, "t", config), after);
@@ -68,9 +73,10 @@ fn topic_configs_take_kafkas_values() {
     assert_eq!(alter(&mut client, TOPIC, "missing", &[]), 3);
 }
 
-/// A mirror neither sees nor resets the configs that Kafka lacks, and its repeated requests change nothing.
+/// A config that Kafka lacks is listed if it is set, but as read-only, so that a mirror does not copy it. A mirror's
+/// repeated requests change nothing. A request that replaces all configs resets what was listed.
 #[test]
-fn a_mirror_keeps_the_configs_that_kafka_lacks() {
+fn configs_that_kafka_lacks_are_listed_but_not_mirrored() {
     let (node, mut client) = start();
     node.admin.must("PUT", "/v1/topics/t", &json!({"config": {"durability": "replicated"}})).unwrap();
     for version in 1..=4 {
@@ -78,7 +84,10 @@ fn a_mirror_keeps_the_configs_that_kafka_lacks() {
         assert_eq!(alter(&mut client, TOPIC, "t", &sync), 0);
 
         let configs = client.call(version, &question(TOPIC, "t", None)).unwrap().results.remove(0).configs;
-        let own = configs.iter().filter(|config| config.config_source == 1).flat_map(|config| &config.synonyms);
+        let read_only = configs.iter().filter(|config| config.read_only);
+        assert_eq!(Vec::from_iter(read_only.map(|it| (it.name.as_str(), it.config_source))), [("durability", 1)]);
+
+        let own = configs.iter().filter(|it| it.config_source == 1 && !it.read_only).flat_map(|it| &it.synonyms);
         assert_eq!(Vec::from_iter(own.map(|synonym| synonym.name.as_str())), ["retention.ms", "log.retention.ms"]);
     }
 
@@ -86,7 +95,7 @@ fn a_mirror_keeps_the_configs_that_kafka_lacks() {
         assert_eq!(replace(&mut client, version, TOPIC, "t", "flush.ms"), 0);
     }
     assert_eq!(shown(&mut client, TOPIC, "t", "retention.ms"), "604800000 from 5");
-    assert_eq!(shown(&mut client, TOPIC, "t", "durability"), "replicated from 1");
+    assert_eq!(shown(&mut client, TOPIC, "t", "durability"), "fsync from 5");
 
     let events = audited(&node.admin, 0, &json!({"operation": "AlterConfigs", "path": "t"}));
     let synced = events.iter().filter(|event| event["operation"] == "IncrementalAlterConfigs");
@@ -98,7 +107,10 @@ fn a_mirror_keeps_the_configs_that_kafka_lacks() {
 fn brokers_and_groups_have_configs() {
     let (node, mut client) = start();
     assert_eq!(create(&mut client, topic("t")), 0);
-    assert_eq!(alter(&mut client, BROKER, "", &[(SET, "log.retention.hours", "1"), (SET, "num.io.threads", "9")]), 0);
+    assert_eq!(alter(&mut client, BROKER, "", &[(SET, "log.retention.hours", "1")]), 40);
+    let configs = [(SET, "log.retention.ms", "3600000"), (SET, "num.io.threads", "9")];
+    assert_eq!(alter(&mut client, BROKER, "", &configs), 0);
+    assert_eq!(shown(&mut client, BROKER, "", "num.io.threads"), "9 from 3");
     assert_eq!(replace(&mut client, 2, BROKER, "1", "num.partitions"), 0);
     assert_eq!(shown(&mut client, TOPIC, "t", "retention.ms"), "3600000 from 3");
     assert_eq!(get(&node, "/v1/cluster/config")["config"]["num.partitions"]["value"], "7");
@@ -129,6 +141,21 @@ fn brokers_and_groups_have_configs() {
         assert_eq!([described, alter(&mut ann, resource_type, name, &[])], codes, "{name}");
     }
     assert_eq!(ann.call(1, &list).unwrap().error_code, 31);
+}
+
+#[test]
+fn configs_without_effect_survive_a_restore() {
+    let (old, mut client) = start();
+    assert_eq!(create(&mut client, topic("t")), 0);
+    assert_eq!(alter(&mut client, TOPIC, "t", &[(SET, "preallocate", "false")]), 0);
+    assert_eq!(alter(&mut client, BROKER, "", &[(SET, "num.io.threads", "9")]), 0);
+    let vault = Vault::new();
+    vault.expect(&old.admin, "create --key-file right", 0, "");
+
+    let (new, mut client) = start();
+    vault.expect(&new.admin, "restore --key-file right", 0, "");
+    assert_eq!(shown(&mut client, TOPIC, "t", "preallocate"), "false from 1");
+    assert_eq!(shown(&mut client, BROKER, "", "num.io.threads"), "9 from 3");
 }
 
 #[test]

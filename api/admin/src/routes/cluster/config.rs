@@ -86,7 +86,7 @@ pub(crate) struct ClusterConfig {
 
 impl ClusterConfig {
     fn new(set: Option<&BTreeMap<String, String>>, image: &MetadataImage) -> Self {
-        let one = |definition: &ClusterConfigDefinition| {
+        let one = |definition: ClusterConfigDefinition| {
             let set = set.and_then(|config| config.get(definition.name));
             let value = match set {
                 Some(value) => ConfigValue { value: value.clone(), source: "cluster" },
@@ -97,6 +97,6 @@ impl ClusterConfig {
             };
             (definition.name.to_owned(), value)
         };
-        Self { config: cluster_config::DEFINITIONS.iter().map(one).collect() }
+        Self { config: cluster_config::listed(set).map(one).collect() }
     }
 }

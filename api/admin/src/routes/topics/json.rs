@@ -259,7 +259,7 @@ impl From<&TopicDescription> for TopicDetail {
     }
 }
 
-/// All of a topic's configs, including those that are not set.
+/// All of a topic's configs, including those that are not set. A config without an effect is shown only if it is set.
 fn configs(topic: &Topic, defaults: &BTreeMap<String, String>) -> BTreeMap<String, ConfigValue> {
     let one = |definition: &topic_config::ConfigDefinition| {
         let value = match (topic.overrides.get(definition.name), defaults.get(definition.name)) {
@@ -269,7 +269,8 @@ fn configs(topic: &Topic, defaults: &BTreeMap<String, String>) -> BTreeMap<Strin
         };
         (definition.name.to_owned(), value)
     };
-    topic_config::DEFINITIONS.iter().map(one).collect()
+    let stored = topic_config::WITHOUT_EFFECT.iter().filter(|it| topic.overrides.contains_key(it.name));
+    topic_config::DEFINITIONS.iter().chain(stored).map(one).collect()
 }
 
 /// Which topics to list.

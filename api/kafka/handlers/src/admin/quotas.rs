@@ -149,6 +149,6 @@ async fn alter_quota(
 }
 
 fn read_limit(value: f64) -> Result<NonZeroU64, Status> {
-    let limit = value.clamp(0.0, RATE_MAX).to_string().parse();
-    limit.map_err(|_| Status::invalid(format!("a quota must be a positive integer, not {value}")))
+    let limit = value.to_string().parse().ok().filter(|_| value <= RATE_MAX);
+    limit.ok_or_else(|| Status::invalid(format!("a quota must be an integer from 1 to {RATE_MAX}, not {value}")))
 }

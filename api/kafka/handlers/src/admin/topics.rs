@@ -88,6 +88,7 @@ async fn create(context: &Context, topic: &CreatableTopic, is_dry_run: bool) -> 
         CreatableTopicConfigs::default()
             .with_name(entry.name.into())
             .with_value(Some(text(&entry.current().value)))
+            .with_read_only(entry.is_read_only)
             .with_config_source(entry.current().source as i8)
     };
     Ok(CreatableTopicResult::default()
@@ -119,9 +120,8 @@ fn new_topic(name: TopicName, topic: &CreatableTopic, replicas: Option<&[Vec<Nod
     let mut config = BTreeMap::new();
     for given in &topic.configs {
         let missing = || Status::new(ResponseError::InvalidConfig, format!("{} has no value", given.name));
-        if let Some(value) = translate::topic_value(&given.name, given.value.as_ref().ok_or_else(missing)?)? {
-            config.insert(given.name.to_string(), value);
-        }
+        let value = translate::topic_value(&given.name, given.value.as_ref().ok_or_else(missing)?)?;
+        config.insert(given.name.to_string(), value);
     }
 
     let (partitions, replication_factor) = match replicas {

@@ -11,7 +11,7 @@ use serde_json::json;
 use tidegate_cluster::{Error, Gateway, TopicChange};
 use tidegate_kafka::context::Context;
 use tidegate_types::cluster_config::{self, REASSIGNMENT_THROTTLE};
-use tidegate_types::topic_config::ConfigType;
+use tidegate_types::topic_config::{ConfigEffect, ConfigType};
 
 use super::entries::{Entry, Source};
 use super::target::Target;
@@ -92,7 +92,8 @@ async fn alter(context: &Context, resource: &AlterConfigsResource, mode: Mode) -
 
     // Kafka's tool for reassignments sets the same throttle on each broker.
     let is_for_one_of_many = matches!(target, Target::Node(_)) && image.brokers().count() > 1;
-    if is_for_one_of_many && change.keys().any(|name| name != REASSIGNMENT_THROTTLE) {
+    let has_effect = |name: &str| cluster_config::definition(name).is_none_or(|it| it.effect() != ConfigEffect::None);
+    if is_for_one_of_many && change.keys().any(|name| name != REASSIGNMENT_THROTTLE && has_effect(name)) {
         return Err(Status::invalid("all nodes share their configs; change the default broker (--entity-default)"));
     }
     // MirrorMaker sends the configs of all its topics again and again.
@@ -161,9 +162,9 @@ fn change_of(target: &Target, entries: &[Entry], configs: &[AlterableConfig], mo
         let name = config.name.as_str();
         let value = match (new_value(config, entry(name))?, target) {
             (None, _) => None,
-            (Some(value), Target::Topic(_)) => translate::topic_value(name, &value)?,
-            (Some(value), Target::Cluster | Target::Node(_)) => translate::cluster_value(name, &value)?,
-            (Some(value), Target::Group(_)) => translate::group_value(name, &value)?,
+            (Some(value), Target::Topic(_)) => Some(translate::topic_value(name, &value)?),
+            (Some(value), Target::Cluster | Target::Node(_)) => Some(translate::cluster_value(name, &value)?),
+            (Some(value), Target::Group(_)) => Some(translate::group_value(name, &value)?),
         };
         change.insert(name.to_owned(), value);
     }
@@ -183,7 +184,9 @@ fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<S
         (DELETE, _) => Ok(None),
         (SET, Some(value)) => Ok(Some(value.to_owned())),
         (operation @ (APPEND | SUBTRACT), Some(given)) => {
-            let list = entry.filter(|entry| matches!(entry.kind, ConfigType::ListOf(_) | ConfigType::Networks));
+            let list = entry.filter(|entry| {
+                matches!(entry.kind, ConfigType::ListOf(_) | ConfigType::Networks | ConfigType::Replicas)
+            });
             let old = &list
                 .ok_or_else(|| refuse(format!("cannot append or subtract: {name} is not a list")))?
                 .current()

@@ -18,7 +18,7 @@ use tidegate_model::security::{Operation, Resource};
 use tidegate_types::topic_config::ConfigType;
 use tokio::task::coop::consume_budget;
 
-use super::entries::{Entry, Setting, Source};
+use super::entries::{Entry, Setting};
 use super::target::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, Target};
 use crate::admin::items::{CONFIG_BYTES, Status, check_count};
 
@@ -74,7 +74,7 @@ fn describe(
         DescribeConfigsResourceResult::default()
             .with_name(entry.name.into())
             .with_value(Some(text(&entry.current().value)))
-            .with_read_only(entry.current().source == Source::Fixed)
+            .with_read_only(entry.is_read_only)
             .with_config_source(entry.current().source as i8)
             .with_synonyms(synonyms.map(synonym).collect())
             .with_config_type(type_code(entry.kind))
@@ -86,12 +86,12 @@ fn describe(
 /// Converts a config's type to the type code in a `DescribeConfigs` response.
 fn type_code(kind: ConfigType) -> i8 {
     match kind {
-        ConfigType::Boolean => 1,
+        ConfigType::Boolean | ConfigType::Only("false") => 1,
         ConfigType::OneOf(_) => 2,
         ConfigType::Integer { max, .. } if i32::try_from(max).is_ok() => 3,
-        ConfigType::Integer { .. } => 5,
+        ConfigType::Integer { .. } | ConfigType::Only(_) => 5,
         ConfigType::Ratio => 6,
-        ConfigType::ListOf(_) | ConfigType::Networks => 7,
+        ConfigType::ListOf(_) | ConfigType::Networks | ConfigType::Replicas => 7,
     }
 }
 

@@ -7,7 +7,7 @@ use tidegate_types::cluster_config::{self, ClusterConfigDefinition};
 use tidegate_types::topic_config::{self, ConfigDefinition, ConfigType};
 use tidegate_types::{GroupId, NodeId, group_config};
 
-use super::translate::{ONLY_IN_KAFKA, is_unknown_to_kafka};
+use super::translate::is_unknown_to_kafka;
 
 /// Where a config's value comes from. The discriminants are Kafka's `ConfigSource` codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub(crate) struct Entry {
     pub(crate) description: &'static str,
     /// Whether the config is returned even if the client does not request it by name.
     pub(crate) is_listed: bool,
+    /// Whether the config is reported as read-only.
+    pub(crate) is_read_only: bool,
     /// The values that override the default, highest priority first.
     pub(crate) overrides: Vec<Setting>,
     pub(crate) default: Setting,
@@ -43,19 +45,19 @@ pub(crate) struct Entry {
 impl Entry {
     fn new(name: &'static str, kind: ConfigType, description: &'static str, default: String) -> Self {
         let default = Setting { name, value: default, source: Source::Default };
-        Self { name, kind, description, is_listed: true, overrides: Vec::new(), default }
+        Self { name, kind, description, is_listed: true, is_read_only: false, overrides: Vec::new(), default }
     }
 
     /// Builds the entry of a read-only config, inferring its type from its value.
-    fn constant(name: &'static str, value: String, source: Source) -> Self {
+    fn constant(name: &'static str, value: String) -> Self {
         let kind = match value.as_str() {
-            "" => ConfigType::ListOf(&[]),
             "true" | "false" => ConfigType::Boolean,
-            _ => ConfigType::Integer { min: i64::MIN, max: i64::MAX },
+            number if number.parse::<i64>().is_ok() => ConfigType::Integer { min: i64::MIN, max: i64::MAX },
+            _ => ConfigType::OneOf(&[]),
         };
         let mut entry = Self::new(name, kind, "The value cannot be changed.", value);
-        entry.default.source = source;
-        entry
+        entry.default.source = Source::Fixed;
+        Self { is_read_only: true, ..entry }
     }
 
     /// Looks up `name` in `values` and, if it is set, records the value as an override of this config at the level
@@ -85,23 +87,24 @@ pub(crate) fn of_topic(
         let entry = Entry::new(cluster_name, definition.kind, definition.description, default)
             .or_from(Source::Topic, Some(overrides), name)
             .or_from(Source::Cluster, image.config.as_ref(), cluster_name);
-        // Mirroring tools copy the listed configs, and Kafka rejects a topic with an unknown config.
-        Entry { name, is_listed: !is_unknown_to_kafka(name), ..entry }
+        // Kafka rejects a topic with a config that it does not know. MirrorMaker copies no read-only config
+        // (`MirrorSourceConnector.targetConfig`), whereas Terraform reads such a config back like any other.
+        let is_own = is_unknown_to_kafka(name);
+        Entry { name, is_listed: !is_own || overrides.contains_key(name), is_read_only: is_own, ..entry }
     };
-    let others = ONLY_IN_KAFKA.map(|(name, default)| Entry::constant(name, default.to_owned(), Source::Default));
-    topic_config::DEFINITIONS.iter().map(entry).chain(others).collect()
+    topic_config::DEFINITIONS.iter().chain(topic_config::WITHOUT_EFFECT).map(entry).collect()
 }
 
 /// Builds the entries of all cluster-wide configs. As in Kafka, only configs that were set explicitly are marked to be
 /// listed; a client must request the others by name.
 pub(super) fn of_cluster(image: &MetadataImage) -> Vec<Entry> {
-    let entry = |definition: &ClusterConfigDefinition| {
+    let entry = |definition: ClusterConfigDefinition| {
         let default = definition.default_with(image.default_replication_factor());
         let entry = Entry::new(definition.name, definition.kind(), definition.description(), default);
         let entry = entry.or_from(Source::Cluster, image.config.as_ref(), definition.name);
         Entry { is_listed: !entry.overrides.is_empty(), ..entry }
     };
-    cluster_config::DEFINITIONS.iter().map(entry).collect()
+    cluster_config::listed(image.config.as_ref()).map(entry).collect()
 }
 
 /// All cluster configs, plus the read-only broker configs that connectors and admin consoles look for.
@@ -112,7 +115,7 @@ pub(super) fn of_node(image: &MetadataImage, node: NodeId) -> Vec<Entry> {
         ("delete.topic.enable", true.to_string()),
         ("node.id", node.to_string()),
     ];
-    let facts = facts.map(|(name, value)| Entry::constant(name, value, Source::Fixed));
+    let facts = facts.map(|(name, value)| Entry::constant(name, value));
     of_cluster(image).into_iter().map(|entry| Entry { is_listed: true, ..entry }).chain(facts).collect()
 }
 
