@@ -30,6 +30,9 @@ pub enum Operation {
     DescribeConfigs,
     /// Changing the configs of a topic or of the cluster.
     AlterConfigs,
+    /// Kafka's permission on the cluster for idempotent producers. It can be allowed, so that Kafka's tools find the ACL
+    /// that they created, but it has no effect: `write` on a topic is enough.
+    IdempotentWrite,
 }
 
 impl Operation {
@@ -45,12 +48,14 @@ impl Operation {
             Self::Describe => "describe",
             Self::DescribeConfigs => "describe_configs",
             Self::AlterConfigs => "alter_configs",
+            Self::IdempotentWrite => "idempotent_write",
         }
     }
 
     /// Whether resources of a type have this operation.
     pub const fn applies_to(self, resource_type: ResourceType) -> bool {
         match resource_type {
+            _ if matches!(self, Self::IdempotentWrite) => matches!(resource_type, ResourceType::Cluster),
             ResourceType::Topic => true,
             ResourceType::Group => !matches!(self, Self::Write | Self::Create | Self::Alter),
             ResourceType::Cluster => !matches!(self, Self::Read | Self::Write | Self::Create | Self::Delete),

@@ -22,9 +22,15 @@ pub(crate) fn authorized_operations(gateway: &Gateway, resource_type: ResourceTy
             (11, AlterConfigs),
         ],
         ResourceType::Group => &[(3, Read), (6, Delete), (8, Describe), (10, All), (11, All)],
-        ResourceType::Cluster => {
-            &[(5, All), (7, Alter), (8, Describe), (9, All), (10, DescribeConfigs), (11, AlterConfigs), (12, All)]
-        }
+        ResourceType::Cluster => &[
+            (5, All),
+            (7, Alter),
+            (8, Describe),
+            (9, All),
+            (10, DescribeConfigs),
+            (11, AlterConfigs),
+            (12, Operation::IdempotentWrite),
+        ],
         ResourceType::TransactionalId => &[(4, Write), (8, Describe)],
     };
     let resource =

@@ -33,6 +33,11 @@ impl Operations {
     /// `describe`, because the response to any operation reveals information about the resource. Altering configs also
     /// implies describing them.
     pub(super) fn implied_by(operation: Operation) -> Self {
+        // Kafka's users give this permission to every producer, so it must not reveal the cluster's state.
+        if operation == Operation::IdempotentWrite {
+            return Self::only(operation);
+        }
+
         let configs = if operation == Operation::AlterConfigs { Operation::DescribeConfigs } else { operation };
         Self::only(operation) | Self::only(configs) | Self::only(Operation::Describe)
     }
@@ -164,6 +169,10 @@ impl Acl {
     /// [`AclFault`] if the ACL could never match a request.
     pub fn check(&self) -> Result<(), AclFault> {
         Resource { resource_type: self.resource_type, name: &self.name }.check(self.operation)?;
+        if (self.permission, self.operation) == (Permission::Deny, Operation::IdempotentWrite) {
+            let detail = "denying 'idempotent_write' would have no effect; deny 'write' on the topics instead";
+            return Err(fault("operation", "operation", detail));
+        }
         if self.name == ANY_NAME && self.pattern_type == PatternType::Prefixed {
             return Err(fault("pattern_type", "pattern", "the wildcard '*' needs the literal pattern type"));
         }

@@ -68,19 +68,28 @@ fn acls_are_created_found_and_deleted() {
             (filter(LITERAL, Some("shop")), ""),
             (filter(ANY, None).with_host_filter(Some(text("0:0:0:0:0:0:0:1"))), "*"),
             (filter(ANY, None).with_operation(10), "kafka-cluster"),
+            (filter(ANY, None).with_operation(12), "kafka-cluster"),
         ] {
             let found = admin.call(version, &request).unwrap().resources;
             assert_eq!(Vec::from_iter(found.iter().map(|it| it.resource_name.as_str())).join(" "), names);
         }
 
         let results = admin.call(version, &deletion).unwrap().filter_results;
-        assert_eq!(Vec::from_iter(results.iter().map(|it| it.matching_acls.len())), [0, 0, 3]);
+        assert_eq!(Vec::from_iter(results.iter().map(|it| it.matching_acls.len())), [0, 0, 4]);
         assert_eq!(create(&mut ann, topic("shop")), 29);
         assert_eq!(ann.call(version, &filter(ANY, None)).unwrap().error_code, 31);
     }
 
     let events = audited(&node.admin, 0, &json!({"operation": "CreateAcls"}));
     assert!(events.iter().any(|event| event["body"]["add"][0]["name"] == "shop"));
+}
+
+/// Every other permission on the cluster implies `describe`.
+#[test]
+fn idempotent_write_grants_nothing() {
+    let (node, _admin) = start();
+    let mut ann = user(&node, &["allow idempotent_write cluster *"]);
+    assert_eq!(ann.call(3, &filter(ANY, None)).unwrap().error_code, 31);
 }
 
 fn quota(entity_type: &str, name: Option<&str>, key: &str, value: Option<f64>) -> AlterClientQuotasRequest {

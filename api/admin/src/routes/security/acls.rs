@@ -41,7 +41,7 @@ struct Acl {
     ///
     /// Groups support `read`, `delete`, `describe`, `alter_configs` and `describe_configs`. The cluster supports
     /// `alter`, `describe`, `alter_configs` and `describe_configs`. Transactional ids support `write` and `describe`.
-    #[schema(value_type = String, pattern = "^(all|read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
+    #[schema(value_type = String, pattern = "^(all|read|write|create|delete|alter|describe|describe_configs|alter_configs|idempotent_write)$")]
     operation: Operation,
     /// `topic`, `group`, `transactional_id` or `cluster`.
     #[schema(value_type = String, pattern = "^(topic|group|transactional_id|cluster)$")]

@@ -18,7 +18,6 @@ const ANY_HOST: &str = "*";
 const ANY: i8 = 1;
 /// A filter with this pattern type selects all ACLs that apply to the resource named in the filter.
 const MATCH: i8 = 2;
-const IDEMPOTENT_WRITE: i8 = 12;
 
 const RESOURCE_TYPES: &[(i8, ResourceType)] = &[
     (2, ResourceType::Topic),
@@ -38,6 +37,7 @@ const OPERATIONS: &[(i8, Operation)] = &[
     (8, Operation::Describe),
     (10, Operation::DescribeConfigs),
     (11, Operation::AlterConfigs),
+    (12, Operation::IdempotentWrite),
 ];
 
 fn term<T: Copy>(terms: &[(i8, T)], code: i8, what: &str) -> Result<T, Status> {
@@ -61,14 +61,9 @@ fn name_of(acl: &Acl) -> &str {
     if acl.resource_type == ResourceType::Cluster { CLUSTER_NAME } else { &acl.name }
 }
 
-/// Parses an ACL. Returns `None` for an ACL that allows `IdempotentWrite` on the cluster, because Tidegate requires no
-/// separate permission for idempotent writes.
-pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
+pub(super) fn read(given: &AclCreation) -> Result<Acl, Status> {
     let resource_type = term(RESOURCE_TYPES, given.resource_type, "resource type")?;
     let permission = term(PERMISSIONS, given.permission_type, "permission")?;
-    if (resource_type, given.operation, permission) == (ResourceType::Cluster, IDEMPOTENT_WRITE, Permission::Allow) {
-        return Ok(None);
-    }
 
     let name = match (resource_type, given.resource_name.as_str()) {
         (ResourceType::Cluster, CLUSTER_NAME) => ANY_NAME,
@@ -88,7 +83,7 @@ pub(super) fn read(given: &AclCreation) -> Result<Option<Acl>, Status> {
         host: read_host(&given.host)?,
     };
     acl.check().map_err(|fault| Status::invalid(fault.detail))?;
-    Ok(Some(acl))
+    Ok(acl)
 }
 
 /// Converts an ACL to Kafka's representation. `DeleteAclsMatchingAcl` is used because it has all of an ACL's fields.

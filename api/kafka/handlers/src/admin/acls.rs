@@ -72,7 +72,7 @@ pub(crate) async fn create_acls(context: &Context, request: CreateAclsRequest) -
     let mut results = Vec::new();
     for creations in request.creations.chunks(ACLS_PER_CHANGE) {
         let acls: Vec<_> = creations.iter().map(|given| admitted.clone().and_then(|()| read(given))).collect();
-        let valid = acls.iter().flatten().flatten().cloned().collect();
+        let valid = acls.iter().flatten().cloned().collect();
         let stored = alter(context, "CreateAcls", valid, Vec::new()).await;
 
         for acl in acls {
