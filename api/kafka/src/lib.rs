@@ -17,3 +17,4 @@ pub mod wire;
 
 pub use self::config::{Dispatch, KafkaConfig};
 pub use self::connection::serve;
+pub use self::versions::RELEASE;

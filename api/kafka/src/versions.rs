@@ -7,8 +7,15 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use crate::wire::APIS;
 
 /// The feature levels that `ApiVersions` advertises. Clients use them to choose their protocols for groups (KIP-848,
-/// KIP-932) and transactions (KIP-890).
-const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("share.version", 1), ("transaction.version", 2)];
+/// KIP-932) and transactions (KIP-890). Consoles such as kafbat UI choose their pages by `metadata.version`.
+const FEATURES: [(&str, i16); 4] =
+    [("group.version", 1), ("metadata.version", RELEASE_LEVEL), ("share.version", 1), ("transaction.version", 2)];
+
+/// The Kafka release that the node reports to tools, under its name in Kafka's `MetadataVersion`. It is the newest
+/// release whose versions of `Produce` and `Fetch` the node serves.
+pub const RELEASE: &str = "4.0-IV3";
+/// The level of `metadata.version` for [`RELEASE`].
+const RELEASE_LEVEL: i16 = 25;
 
 pub(crate) fn api_versions() -> ApiVersionsResponse {
     let supported = |(name, level): (&'static str, _)| {
@@ -36,11 +43,9 @@ pub(crate) fn for_newer_client() -> ApiVersionsResponse {
 
 fn offered() -> Vec<ApiVersion> {
     let mut offered = Vec::from_iter(APIS.iter().map(|api| {
-        // librdkafka uses compression and SASL only if version 0 of these is offered. It does not send that version.
-        let is_probed = matches!(api.key, ApiKey::Produce | ApiKey::SaslHandshake);
         ApiVersion::default()
             .with_api_key(api.key as i16)
-            .with_min_version(if is_probed { 0 } else { *api.versions.start() })
+            .with_min_version(*api.versions.start())
             .with_max_version(*api.versions.end())
     }));
     offered.sort_by_key(|api| api.api_key);

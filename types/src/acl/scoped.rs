@@ -87,7 +87,11 @@ const KAFKA: &[(ScopeRule, &str)] = &[
     ),
     (ScopeRule::Filtered, "Metadata DescribeTopicPartitions ListGroups ListTransactions"),
     (ScopeRule::Open, "ApiVersions SaslHandshake SaslAuthenticate DescribeCluster"),
-    (ScopeRule::Refused, "CreateAcls DeleteAcls AlterClientQuotas AlterUserScramCredentials"),
+    (
+        ScopeRule::Refused,
+        "CreateAcls DeleteAcls AlterClientQuotas AlterUserScramCredentials CreateDelegationToken \
+         RenewDelegationToken ExpireDelegationToken DescribeDelegationToken",
+    ),
 ];
 
 impl ScopeRule {

@@ -8,6 +8,7 @@ mod wire {
     mod apis;
     mod decoders;
     mod layout;
+    mod produce;
     mod request;
 
     pub fn check(frame: &[u8]) {

@@ -11,9 +11,7 @@ use futures_util::future::{BoxFuture, OptionFuture, maybe_done};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    ApiKey, ProduceRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-};
+use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use tidegate_cluster::{Error, Gateway, LimitKind, Permits};
 use tidegate_listener::accept::ConnectionGuard;
 use tidegate_listener::stream::Stream;
@@ -214,7 +212,7 @@ impl<'c> RequestLoop<'c> {
 
     async fn produce(&mut self, request: &Request, frame: Frame, begun_at: Instant) -> Result<(), Closed> {
         let (context, admitted) = self.admit(request, frame).await?;
-        let produce: ProduceRequest = request.decode()?;
+        let produce = request.decode_produce()?;
         let is_answered = produce.acks != 0;
         let acknowledged = self.while_responding(records::produce(&context, produce, &admitted.memory)).await?;
         audit_missing_permission(&context, request);
@@ -226,7 +224,11 @@ impl<'c> RequestLoop<'c> {
             let response = acknowledged.await.with_throttle_time_ms(millis(admitted.pause));
             meters.record(ApiKey::Produce, begun_at);
             // The request's memory permit also covers the response, which has one entry per requested partition.
-            Response { header, body: is_answered.then(|| Body::of(&response, version)), admitted: Some(admitted) }
+            Response {
+                header,
+                body: is_answered.then(|| Body::of_produce(&response, version)),
+                admitted: Some(admitted),
+            }
         }));
         Ok(())
     }

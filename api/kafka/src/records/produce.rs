@@ -18,10 +18,13 @@ use super::fields::{duration, partition, storage_code};
 use crate::context::Context;
 use crate::errors::{code, count_for_partition, message};
 use crate::records::verification::RequestGuards;
+use crate::wire::BATCH_VERSION;
 
 /// The first `Produce` version that supports the error code `KAFKA_STORAGE_ERROR`.
 const STORAGE_ERROR_VERSION: i16 = 4;
 const ZSTD_VERSION: i16 = 7;
+/// The position of the format version (the magic byte), both in a record batch and in the message sets before it.
+const MAGIC_POSITION: usize = 16;
 /// Maximum number of error messages in a response. Further errors have only a code, so that the response uses no more
 /// memory than its request.
 const MESSAGES_MAX: usize = 100;
@@ -93,6 +96,9 @@ fn sent_batch(
     part: PartitionProduceData,
 ) -> Result<SentBatch, i16> {
     let bytes = part.records.unwrap_or_default();
+    if context.version < BATCH_VERSION && matches!(bytes.get(MAGIC_POSITION), Some(0 | 1)) {
+        return Err(Kafka::UnsupportedForMessageFormat.code());
+    }
     if context.version < ZSTD_VERSION && BatchHeader::parse(&bytes).is_ok_and(|header| header.codec() == Codec::Zstd) {
         return Err(Kafka::UnsupportedCompressionType.code());
     }

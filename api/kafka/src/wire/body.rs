@@ -1,9 +1,11 @@
 //! The body of a Kafka response, made of in-memory bytes and of file ranges that hold stored batches.
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::protocol::Encodable;
 use tidegate_cluster::{FileRange, FileRanges};
 
+use super::produce;
 use super::request::WireError;
 
 /// Maximum size of one file range in a response body. The size is limited because each range is loaded into the page
@@ -36,6 +38,13 @@ impl Body {
     pub fn of(response: &impl Encodable, version: i16) -> Result<Self, WireError> {
         let mut end = BytesMut::with_capacity(256);
         response.encode(&mut end, version).map_err(|error| WireError::Encoding(error.to_string()))?;
+        Ok(Self { end, ..Self::default() })
+    }
+
+    /// As [`Body::of`], for a `Produce` response of any version.
+    pub(crate) fn of_produce(response: &ProduceResponse, version: i16) -> Result<Self, WireError> {
+        let mut end = BytesMut::with_capacity(256);
+        produce::encode(response, version, &mut end).map_err(|error| WireError::Encoding(error.to_string()))?;
         Ok(Self { end, ..Self::default() })
     }
 

@@ -4,6 +4,7 @@ use bytes::Buf as _;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Decodable as _;
 
+use super::produce;
 use super::request::Request;
 
 /// The number of body bytes that the decoder leaves unread; `None` if it rejects the body.
@@ -15,7 +16,7 @@ pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
         ApiKey::DescribeCluster => DescribeClusterRequest::decode(body, version).is_ok(),
         ApiKey::DescribeTopicPartitions => DescribeTopicPartitionsRequest::decode(body, version).is_ok(),
         ApiKey::FindCoordinator => FindCoordinatorRequest::decode(body, version).is_ok(),
-        ApiKey::Produce => ProduceRequest::decode(body, version).is_ok(),
+        ApiKey::Produce => produce::decode(body, version).is_ok(),
         ApiKey::Fetch => FetchRequest::decode(body, version).is_ok(),
         ApiKey::ListOffsets => ListOffsetsRequest::decode(body, version).is_ok(),
         ApiKey::OffsetForLeaderEpoch => OffsetForLeaderEpochRequest::decode(body, version).is_ok(),
@@ -67,6 +68,10 @@ pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
         ApiKey::AlterClientQuotas => AlterClientQuotasRequest::decode(body, version).is_ok(),
         ApiKey::DescribeUserScramCredentials => DescribeUserScramCredentialsRequest::decode(body, version).is_ok(),
         ApiKey::AlterUserScramCredentials => AlterUserScramCredentialsRequest::decode(body, version).is_ok(),
+        ApiKey::CreateDelegationToken => CreateDelegationTokenRequest::decode(body, version).is_ok(),
+        ApiKey::RenewDelegationToken => RenewDelegationTokenRequest::decode(body, version).is_ok(),
+        ApiKey::ExpireDelegationToken => ExpireDelegationTokenRequest::decode(body, version).is_ok(),
+        ApiKey::DescribeDelegationToken => DescribeDelegationTokenRequest::decode(body, version).is_ok(),
         ApiKey::ApiVersions => ApiVersionsRequest::decode(body, version).is_ok(),
         ApiKey::SaslHandshake => SaslHandshakeRequest::decode(body, version).is_ok(),
         ApiKey::SaslAuthenticate => SaslAuthenticateRequest::decode(body, version).is_ok(),

@@ -1,11 +1,12 @@
 //! A validated Kafka request frame. Unvalidated bytes never reach a decoder.
 
 use bytes::Bytes;
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, ProduceRequest};
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
 use super::apis::APIS;
 use super::layout::{FrameCursor, LayoutError};
+use super::produce;
 
 /// Approximate memory for one decoded element and its part of the response.
 const ELEMENT_BYTES: usize = 256;
@@ -77,11 +78,16 @@ impl Request {
     /// Decodes the request body without copying: strings and byte fields are slices of the frame.
     pub fn decode<R: Decodable>(&self) -> Result<R, WireError> {
         let (mut body, version) = self.decodable();
-        R::decode(&mut body, version).map_err(|error| WireError::Malformed {
-            key: self.key,
-            version: self.version,
-            reason: error.to_string(),
-        })
+        R::decode(&mut body, version).map_err(|error| self.malformed(&error))
+    }
+
+    /// As [`Request::decode`], for a `Produce` request of any version.
+    pub(crate) fn decode_produce(&self) -> Result<ProduceRequest, WireError> {
+        produce::decode(&mut self.body.clone(), self.version).map_err(|error| self.malformed(&error))
+    }
+
+    fn malformed(&self, reason: &impl ToString) -> WireError {
+        WireError::Malformed { key: self.key, version: self.version, reason: reason.to_string() }
     }
 
     /// Returns the request body and the version in which to decode it. Version 2 of `ShareFetch` and `ShareAcknowledge`

@@ -23,7 +23,7 @@ fn question(resource_type: i8, name: &str, config: Option<&str>) -> DescribeConf
 }
 
 /// The value of a config, and the number of its source.
-fn shown(client: &mut Client, resource_type: i8, name: &str, config: &str) -> String {
+pub(super) fn shown(client: &mut Client, resource_type: i8, name: &str, config: &str) -> String {
     let config = client.call(4, &question(resource_type, name, Some(config))).unwrap().results[0].configs.remove(0);
     format!("{} from {}", config.value.unwrap(), config.config_source)
 }

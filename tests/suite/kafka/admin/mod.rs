@@ -5,6 +5,7 @@ mod configs;
 mod replicas;
 mod scopes;
 mod topics;
+mod versions;
 
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

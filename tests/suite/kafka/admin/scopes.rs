@@ -47,20 +47,34 @@ macro_rules! rows {
 /// Sends a request on the caller's connection, and returns the response as text.
 type Exchange = Box<dyn Fn(&mut Client, &Caller) -> anyhow::Result<String>>;
 
-struct Row {
-    key: i16,
+/// Sends a request in the given version, and decodes the response.
+type ExchangeIn = Box<dyn Fn(&mut Client, i16) -> anyhow::Result<()>>;
+
+pub(super) struct Row {
+    pub(super) key: i16,
     exchange: Exchange,
+    /// Sends the row's request, or a request with default values in a version that lacks some of the row's fields.
+    pub(super) exchange_in: ExchangeIn,
 }
 
-fn row<R: Request<Response: std::fmt::Debug> + 'static>(version: i16, request: R) -> Row {
-    Row { key: R::KEY, exchange: Box::new(move |client, _| Ok(format!("{:?}", client.call(version, &request)?))) }
+fn row<R: Request<Response: std::fmt::Debug> + Clone + Default + 'static>(version: i16, request: R) -> Row {
+    let own = request.clone();
+    let exchange_in = Box::new(move |client: &mut Client, version: i16| {
+        let request = if own.encode(&mut Vec::new(), version).is_ok() { own.clone() } else { R::default() };
+        client.call(version, &request).map(drop)
+    });
+    Row {
+        key: R::KEY,
+        exchange: Box::new(move |client, _| Ok(format!("{:?}", client.call(version, &request)?))),
+        exchange_in,
+    }
 }
 
 fn log_in_again(client: &mut Client, caller: &Caller) -> anyhow::Result<String> {
     Ok(format!("{:?}", client.begin_login("PLAIN", format!("\0\0{}", caller.token))?))
 }
 
-fn batch() -> Bytes {
+pub(super) fn batch() -> Bytes {
     let limits = Limits::default();
     let mut set = RecordSetBuilder::with_capacity(&limits, 1, 0);
     set.push(Timestamp::from_millis(1), Encoding::Unknown, None, Some(b"v"), [].into_iter()).unwrap();
@@ -92,7 +106,7 @@ fn commit() -> OffsetCommitRequest {
 }
 
 /// One request of each kind. It names a secret resource, or asks for all.
-fn all_rows() -> Vec<Row> {
+pub(super) fn all_rows() -> Vec<Row> {
     let mut rows = rows! {
         ApiVersionsRequest 0 {}
         SaslHandshakeRequest 1 { mechanism: named("PLAIN") }
@@ -136,7 +150,7 @@ fn all_rows() -> Vec<Row> {
         DescribeTransactionsRequest 0 { transactional_ids: vec![named(WRITER)] }
     };
     rows.extend([row(5, join()), row(8, commit()), row(4, init()), row(3, add_partition())]);
-    rows.push(Row { key: SaslAuthenticateRequest::KEY, exchange: Box::new(log_in_again) });
+    rows.push(Row { exchange: Box::new(log_in_again), ..row(2, SaslAuthenticateRequest::default()) });
     rows.extend(administration_rows());
     rows
 }
@@ -170,17 +184,21 @@ fn administration_rows() -> Vec<Row> {
             ops [key: named("producer_byte_rate"), value: 1e6]] }
         DescribeUserScramCredentialsRequest 0 {}
         AlterUserScramCredentialsRequest 0 { deletions [name: named("ann"), mechanism: 1] }
+        CreateDelegationTokenRequest 2 {}
+        RenewDelegationTokenRequest 2 {}
+        ExpireDelegationTokenRequest 2 {}
+        DescribeDelegationTokenRequest 2 {}
     }
 }
 
-fn start() -> Guarded {
+pub(super) fn start() -> Guarded {
     let node = Guarded::start(&NO_DELAY).unwrap();
     node.admin.must("PUT", &format!("/v1/topics/{LOG}"), &json!({"partitions": 1})).unwrap();
     node
 }
 
 /// A token of the administrator that may do everything with the names that have this prefix.
-fn mint(node: &Guarded, prefix: &str, cluster: bool) -> Caller {
+pub(super) fn mint(node: &Guarded, prefix: &str, cluster: bool) -> Caller {
     let names = json!([{"prefix": prefix}]);
     let scope =
         json!({"actions": ["all"], "topics": names, "groups": names, "transactional_ids": names, "cluster": cluster});

@@ -53,6 +53,11 @@ pub(crate) async fn add_partitions_to_txn(
     context: &Context,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
+    // Only Kafka's brokers send these versions (KIP-890), and Kafka gives a client the same response.
+    if context.version >= 4 {
+        return AddPartitionsToTxnResponse::default().with_error_code(Kafka::ClusterAuthorizationFailed.code());
+    }
+
     let asked = Partitions::asked(request.v3_and_below_topics.into_iter().map(|it| (it.name, it.partitions)));
     let name = &request.v3_and_below_transactional_id;
     let added =

@@ -113,6 +113,7 @@ pub(super) fn of_node(image: &MetadataImage, node: NodeId) -> Vec<Entry> {
         ("broker.id", node.to_string()),
         ("default.replication.factor", image.default_replication_factor().to_string()),
         ("delete.topic.enable", true.to_string()),
+        ("inter.broker.protocol.version", tidegate_kafka::RELEASE.to_owned()),
         ("node.id", node.to_string()),
     ];
     let facts = facts.map(|(name, value)| Entry::constant(name, value));
