@@ -322,9 +322,10 @@ impl Parts {
     /// node's values apply only to a new cluster.
     fn warn_of_other_defaults(&self, broker: &Broker) {
         let agreed = broker.metadata().image.config.clone().unwrap_or_default();
+        let node = Gateway::new(broker, Principal::NODE);
         for setting in &self.config.cluster {
             let (name, value) = kept(setting);
-            let actual = agreed.get(&name).map_or(setting.config.definition.default(), String::as_str);
+            let actual = agreed.get(&name).cloned().unwrap_or_else(|| node.cluster_default(setting.config.definition));
             if value != actual {
                 let source = &setting.source;
                 tracing::warn!(
@@ -349,6 +350,7 @@ impl Parts {
             kafka_address: self.kafka.as_ref().map(|port| port.advertised.clone()),
             rack: self.config.rack.clone(),
             super_users: self.config.access.super_users.clone(),
+            auto_creates_topics: self.config.access.is_open_on_loopback,
             journal_bytes: self.config.journal_bytes,
             disk_threads: self.config.disk_threads,
             checkpoint_interval: CHECKPOINT_INTERVAL,

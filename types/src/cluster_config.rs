@@ -54,7 +54,7 @@ const fn from(min: i64) -> ConfigType {
 /// The cluster's own configs, as opposed to the defaults for topic configs.
 #[rustfmt::skip] // One config per line.
 const OWN: &[ConfigDefinition] = &[
-    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a missing topic is created when a Kafka client requests its metadata. The client needs permission to create the topic. HTTP requests are not affected."),
+    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a missing topic is created when a Kafka client requests its metadata. The client needs permission to create the topic. HTTP requests are not affected. The default is true on a node that listens only on loopback and requires no credentials."),
     topic_config::define(AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller automatically moves leadership back to each partition's preferred leader."),
     topic_config::define(HEARTBEAT_INTERVAL, from(10), "300", "Interval between a node's heartbeats to the controller, in ms; capped at a third of broker.session.timeout.ms."),
     topic_config::define(SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
@@ -342,9 +342,9 @@ pub fn push_networks(config: Option<&BTreeMap<String, String>>) -> Vec<ipnet::Ip
     topic_config::networks(accepted(config, PUSH_NETWORKS)).unwrap_or_default()
 }
 
-/// Whether a Kafka client creates a topic by asking for its metadata.
-pub fn auto_creates_topics(config: Option<&BTreeMap<String, String>>) -> bool {
-    accepted(config, AUTO_CREATE_TOPICS).eq_ignore_ascii_case("true")
+/// Whether a Kafka client creates a topic by asking for its metadata; `None` if the config is not set.
+pub fn auto_creates_topics(config: Option<&BTreeMap<String, String>>) -> Option<bool> {
+    config?.get(AUTO_CREATE_TOPICS)?.parse().ok()
 }
 
 /// The throttle of reassignments that do not set their own throttle, in bytes per second.

@@ -6,6 +6,7 @@ use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 use tidegate_cluster::{Error, Gateway};
 use tidegate_listener::client::Client;
+use tidegate_listener::refusal_log::RefusalLog;
 use tidegate_model::security::{AuditKind, AuditedCall, AuditedError, AuditedRequest};
 use tidegate_types::SideEffects;
 use tokio::sync::Mutex;
@@ -16,6 +17,8 @@ use crate::share_session::ShareSession;
 #[derive(Debug)]
 pub struct Connection {
     pub client: Client,
+    /// The warnings about topics that were not created automatically. All connections share them.
+    pub missing_topics: Arc<RefusalLog>,
     /// A sequence number that increases with each connection that this process accepts.
     pub number: u64,
     pub accepted_at: Instant,

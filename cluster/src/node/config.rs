@@ -25,6 +25,8 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// The users and groups to which no ACL applies.
     pub super_users: Vec<Principal>,
+    /// The default of `auto.create.topics.enable` on this node.
+    pub auto_creates_topics: bool,
     /// The number of threads that write and sync logs.
     pub disk_threads: usize,
     /// The size of the node's write-ahead log in bytes; 0 disables it (`journal.bytes`).

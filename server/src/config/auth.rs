@@ -15,6 +15,8 @@ use super::values::Values;
 pub struct AccessConfig {
     /// How clients authenticate; `None` if they need no credentials.
     pub auth: Option<AuthConfig>,
+    /// Whether clients need no credentials and only this machine can reach the node, as during development.
+    pub is_open_on_loopback: bool,
     /// The users and groups to which no ACL applies.
     pub super_users: Vec<Principal>,
     /// Whether to add an administrator's API key at startup even if the user `admin` exists (`auth.admin.recover`).
@@ -46,6 +48,7 @@ impl AccessConfig {
         let auth = Some(auth_config(values)?).filter(|_| is_required);
         Ok(Self {
             auth,
+            is_open_on_loopback: is_local && !is_required,
             super_users: super_users.collect::<Result<_, _>>()?,
             recovers_admin: values.text("auth.admin.recover") == "true",
             admin_key: values.optional("auth.admin.token.file").map(admin_key).transpose()?,

@@ -189,6 +189,19 @@ fn broken_toml() {
     );
 }
 
+/// The default of `auto.create.topics.enable` is true only for such a node.
+#[test]
+fn only_a_local_node_without_accounts_is_open_on_loopback() {
+    for (listeners, setting, is_open) in [
+        ("CLIENT://127.0.0.1:1,KAFKA://127.0.0.1:2", "insecure.listen", true),
+        ("CLIENT://127.0.0.1:1,KAFKA://127.0.0.1:2", "auth.required", false),
+        ("CLIENT://127.0.0.1:1,KAFKA://0.0.0.0:2", "insecure.listen", false),
+    ] {
+        let loaded = from_flags(&[("--set", "listeners", listeners), ("--set", setting, "true")]).unwrap();
+        assert_eq!(loaded.config.access.is_open_on_loopback, is_open, "{listeners} {setting}");
+    }
+}
+
 /// Clients of a listener that other machines can reach need credentials, unless `insecure.listen` is set.
 #[test]
 fn exposed_listeners() {

@@ -60,6 +60,7 @@ impl TestNode {
         let address = listener.local_addr()?;
         let config = BrokerConfig {
             super_users: Vec::new(),
+            auto_creates_topics: false,
             node_id,
             limits: limits.clone(),
             cluster_config: std::collections::BTreeMap::new(),

@@ -120,6 +120,7 @@ fn draw_broker_config(voters: u64) -> BrokerConfig {
         roles: Roles::BOTH,
         rack: None,
         super_users: Vec::<Principal>::new(),
+        auto_creates_topics: false,
         disk_threads: pick(&[2, 8]),
         journal_bytes: pick(&[0, 256 << 10, 1 << 20]),
         recovery_threads: pick(&[1, 2]),

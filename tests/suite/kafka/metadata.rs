@@ -4,12 +4,14 @@ use kafka_protocol::ResponseError as Kafka;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    DescribeClusterRequest, DescribeTopicPartitionsRequest, FindCoordinatorRequest, MetadataRequest, TopicName,
+    DescribeClusterRequest, DescribeTopicPartitionsRequest, FindCoordinatorRequest, ListGroupsRequest, MetadataRequest,
+    TopicName,
 };
 use serde_json::{Value, json};
 use tidegate_tests::guarded::{Caller, Guarded};
 use tidegate_tests::kafka::Client;
 use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process::Process;
 use tidegate_types::GroupId;
 
 use crate::cluster::place;
@@ -194,10 +196,53 @@ fn topics_are_created_by_asking() {
     assert_eq!(client.call(13, &request).unwrap().topics[1].partitions.len(), 3);
 
     let mut admin = connect(&node, "admin", &node.admin);
-    assert_eq!(errors(&mut admin, 0, &by_name(&["__consumer_offsets", "other"])), [unknown, None]);
+    assert_eq!(errors(&mut admin, 0, &by_name(&["__queue_state", "other"])), [unknown, None]);
 }
 
-/// Clients are sent only to nodes that are online and have a Kafka listener.
+/// Unless the config is set, only a node on loopback without accounts creates topics.
+#[test]
+fn a_development_node_creates_topics_by_default() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start(data.path()).unwrap();
+    let anyone = Caller::anonymous(node.address());
+    let mut client = Client::connect(node.kafka_address()).unwrap();
+    let unknown = Some(Kafka::UnknownTopicOrPartition);
+    assert_eq!(errors(&mut client, 13, &by_name(&["a"]).with_allow_auto_topic_creation(false)), [unknown]);
+    assert_eq!(errors(&mut client, 13, &by_name(&["a"])), [None]);
+
+    let config = anyone.must("GET", "/v1/cluster/config", &Value::Null).unwrap();
+    assert_eq!(config["config"]["auto.create.topics.enable"], json!({"value": "true", "source": "default"}));
+    anyone.must("PATCH", "/v1/cluster/config", &json!({"config": {"auto.create.topics.enable": "false"}})).unwrap();
+    assert_eq!(errors(&mut client, 13, &by_name(&["b"])), [unknown]);
+}
+
+/// However often clients ask for a topic that is not created, the log names it once.
+#[test]
+fn a_missing_topic_is_logged_with_the_setting() {
+    let node = start();
+    for topic in ["typo", "typo", "last"] {
+        let mut client = connect(&node, "admin", &node.admin);
+        assert_eq!(errors(&mut client, 13, &by_name(&[topic])), [Some(Kafka::UnknownTopicOrPartition)]);
+    }
+    assert!(node.process.prints("the topic 'last'") && node.process.prints("auto.create.topics.enable=true"));
+    assert_eq!(node.process.output().matches("the topic 'typo'").count(), 1);
+}
+
+/// A monitor that starts before the first group finds the coordinators' topics, even if automatic creation is off.
+#[test]
+fn asking_creates_the_coordinators_topics() {
+    let node = start();
+    let request = by_name(&["__consumer_offsets", "__transaction_state"]);
+    let user = node.admin.user("anna", &["allow all topic *"]).unwrap();
+    assert_eq!(errors(&mut connect(&node, "anna", &user), 13, &request), [Some(Kafka::TopicAuthorizationFailed); 2]);
+
+    let mut admin = connect(&node, "admin", &node.admin);
+    let only_asking = request.clone().with_allow_auto_topic_creation(false);
+    assert_eq!(errors(&mut admin, 13, &only_asking), [Some(Kafka::UnknownTopicOrPartition); 2]);
+    assert_eq!(errors(&mut admin, 13, &request), [None; 2]);
+}
+
+/// Clients are sent only to nodes that are online and have a Kafka listener. Only its coordinator lists a queue.
 #[test]
 fn leaders_and_coordinators_follow_the_cluster() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -213,6 +258,14 @@ fn leaders_and_coordinators_follow_the_cluster() {
         assert_eq!(found, format!("{leader}@{}", at.kafka(leader)));
         assert_eq!((response.brokers.len(), *response.controller_id), (3, node.into()));
     }
+
+    let anyone = Caller::anonymous(at.client(1));
+    anyone.must("PUT", "/v1/queues/q", &json!({"topics": ["t"]})).unwrap();
+    for node in 1..=3 {
+        nodes.shows(node, "/v1/queues/q", |queue| queue["name"] == "q").unwrap();
+    }
+    let listed = |node| client(node).call(5, &ListGroupsRequest::default()).unwrap().groups.len();
+    nodes.until("one node lists the queue", || ((1..=3).map(listed).sum::<usize>() == 1).then_some(())).unwrap();
 
     let has_no_leader = |nodes: &Nodes, version, error: Kafka| {
         let ask = || client(1).call(version, &by_name(&["t"])).ok();

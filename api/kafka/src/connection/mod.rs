@@ -28,6 +28,7 @@ struct Server {
     config: KafkaConfig,
     meters: Meters,
     refusals: RefusalLog,
+    missing_topics: Arc<RefusalLog>,
 }
 
 /// Serves Kafka's protocol until `shutdown` completes and the requests in progress have finished.
@@ -40,7 +41,12 @@ pub async fn serve(listener: TcpListener, config: KafkaConfig, shutdown: impl Fu
         linger: Duration::ZERO,
         drain_timeout: config.drain_timeout,
     };
-    let server = Arc::new(Server { config, meters: Meters::new(), refusals: RefusalLog::default() });
+    let server = Arc::new(Server {
+        config,
+        meters: Meters::new(),
+        refusals: RefusalLog::default(),
+        missing_topics: Arc::default(),
+    });
     let accepted = AtomicU64::new(0);
 
     let begin = |stream, guard| Arc::clone(&server).begin(stream, accepted.fetch_add(1, Ordering::Relaxed), guard);
@@ -79,6 +85,7 @@ impl Server {
         let client = Client::of(&stream)?;
         let connection = Arc::new(Connection {
             client,
+            missing_topics: Arc::clone(&self.missing_topics),
             number,
             accepted_at,
             closing: OnceLock::new(),

@@ -94,11 +94,6 @@ impl MetadataImage {
         cluster_config::transaction_timeout_max(self.config.as_ref())
     }
 
-    /// Whether a Kafka client creates a topic by asking for its metadata.
-    pub fn auto_creates_topics(&self) -> bool {
-        cluster_config::auto_creates_topics(self.config.as_ref())
-    }
-
     /// The configs of a group, which need not exist.
     pub fn group_config(&self, group: &GroupId) -> GroupConfig {
         GroupConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())

@@ -83,6 +83,7 @@ impl Clock for TestClock {
 fn config() -> BrokerConfig {
     BrokerConfig {
         super_users: Vec::new(),
+        auto_creates_topics: false,
         node_id: NodeId::new(1),
         limits: Limits::default(),
         cluster_config: std::collections::BTreeMap::new(),

@@ -5,13 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_model::error::Error;
 use tidegate_model::metadata::command::{Command, CommandRejection};
 use tidegate_model::security::{Operation, Resource};
-use tidegate_types::cluster_config::{self, ConfigError};
+use tidegate_types::cluster_config::{self, AUTO_CREATE_TOPICS, ClusterConfigDefinition, ConfigError};
 use tidegate_types::{GroupId, group_config};
 
 use crate::gateway::Gateway;
 use crate::gateway::topics::config_violation;
 
 impl Gateway {
+    /// The value that a cluster config has on this node while it is not set.
+    pub fn cluster_default(&self, definition: ClusterConfigDefinition) -> String {
+        if definition.name == AUTO_CREATE_TOPICS {
+            return self.broker.config().auto_creates_topics.to_string();
+        }
+        definition.default_with(self.metadata().image.default_replication_factor())
+    }
+
+    /// Whether a Kafka client of this node creates a topic by asking for its metadata.
+    pub fn auto_creates_topics(&self) -> bool {
+        let set = cluster_config::auto_creates_topics(self.metadata().image.config.as_ref());
+        set.unwrap_or(self.broker.config().auto_creates_topics)
+    }
+
     /// Sets cluster-wide configs. A value of `None` resets a config to its default. When this function returns, the new
     /// values are in effect on this node, including for existing topics.
     ///

@@ -29,4 +29,16 @@ impl Gateway {
         let index = GroupId::new(resource.name).map_or(0, |name| name.partition(topic.partition_count()));
         Ok(topic.partition(PartitionIndex::new(index)).and_then(|partition| partition.leader))
     }
+
+    /// Creates `__consumer_offsets` or `__transaction_state` before its first use, for a monitor that reads it. Does
+    /// nothing for any other name.
+    ///
+    /// # Errors
+    /// [`Error::Access`] without `describe` on the topic, or why the topic was not created.
+    pub async fn create_coordinator_topic(&self, name: &str) -> Result<(), Error> {
+        self.authorize(Operation::Describe, Resource::topic(name))?;
+        let topics = [GroupCoordinator::TOPIC, TransactionCoordinator::TOPIC];
+        let Some(topic) = topics.into_iter().find(|topic| topic.name == name) else { return Ok(()) };
+        self.internal_topic(topic).await.map(drop)
+    }
 }

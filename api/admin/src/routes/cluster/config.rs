@@ -8,7 +8,7 @@ use tidegate_api::error::ApiError;
 use tidegate_api::request::{Json, NoParameters, Query};
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
-use tidegate_cluster::MetadataImage;
+use tidegate_cluster::Gateway;
 use tidegate_types::cluster_config::{self, ClusterConfigDefinition};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -28,8 +28,8 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     responses((status = 200, description = "All configs of the cluster", body = ClusterConfig))
 )]
 async fn get_cluster_config(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ClusterConfig>, ApiError> {
-    let image = state.gateway()?.metadata().image;
-    Ok(JsonBody(ClusterConfig::new(image.config.as_ref(), &image)))
+    let gateway = state.gateway()?;
+    Ok(JsonBody(ClusterConfig::new(gateway.metadata().image.config.as_ref(), gateway)))
 }
 
 /// Change the cluster's configs
@@ -50,13 +50,11 @@ async fn alter_cluster_config(
     let change = config_change(body.value.config, body.value.reset)?;
     if query.dry_run {
         let planned = gateway.plan_cluster_config(&change)?;
-        return Ok(
-            (body.ignored, JsonBody(ClusterConfig::new(Some(&planned), &gateway.metadata().image))).into_response()
-        );
+        return Ok((body.ignored, JsonBody(ClusterConfig::new(Some(&planned), gateway))).into_response());
     }
     gateway.alter_cluster_config(&change).await?;
     let image = gateway.metadata().image;
-    Ok((body.ignored, JsonBody(ClusterConfig::new(image.config.as_ref(), &image))).into_response())
+    Ok((body.ignored, JsonBody(ClusterConfig::new(image.config.as_ref(), gateway))).into_response())
 }
 
 /// A change to the cluster's configs.
@@ -85,15 +83,12 @@ pub(crate) struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    fn new(set: Option<&BTreeMap<String, String>>, image: &MetadataImage) -> Self {
+    fn new(set: Option<&BTreeMap<String, String>>, gateway: &Gateway) -> Self {
         let one = |definition: ClusterConfigDefinition| {
             let set = set.and_then(|config| config.get(definition.name));
             let value = match set {
                 Some(value) => ConfigValue { value: value.clone(), source: "cluster" },
-                None => ConfigValue {
-                    value: definition.default_with(image.default_replication_factor()),
-                    source: "default",
-                },
+                None => ConfigValue { value: gateway.cluster_default(definition), source: "default" },
             };
             (definition.name.to_owned(), value)
         };

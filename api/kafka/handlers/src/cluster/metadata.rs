@@ -14,6 +14,7 @@ use tidegate_cluster::{Error, Gateway, MetadataImage, NewTopic, Node, PartitionS
 use tidegate_kafka::context::Context;
 use tidegate_kafka::errors::{code, text};
 use tidegate_model::security::{Operation, Resource, ResourceType};
+use tidegate_types::cluster_config::AUTO_CREATE_TOPICS;
 use tidegate_types::{TopicId, TopicName};
 use tokio::time::Instant;
 
@@ -32,9 +33,7 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
     // In version 0, an empty list means all topics.
     let wanted = request.topics.filter(|topics| context.version > 0 || !topics.is_empty()).map(without_repeats);
     let refusals = match &wanted {
-        Some(wanted) if request.allow_auto_topic_creation && gateway.metadata().image.auto_creates_topics() => {
-            Box::pin(create_missing(context, wanted)).await
-        }
+        Some(wanted) if request.allow_auto_topic_creation => Box::pin(create_missing(context, wanted)).await,
         _ => HashMap::new(),
     };
 
@@ -81,21 +80,18 @@ fn without_repeats(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequest
     wanted
 }
 
-/// Creates missing topics with the cluster's defaults. Returns the error code of each topic that was rejected by access
+/// Creates the missing topics that may be created. Returns the error code of each topic that was rejected by access
 /// control or the partition limit.
 async fn create_missing(context: &Context, wanted: &[MetadataRequestTopic]) -> HashMap<TopicName, i16> {
     let begun = Instant::now();
     let mut refusals = HashMap::new();
     for wanted in wanted {
         let Some(Ok(name)) = wanted.name.as_ref().map(|name| TopicName::new(name.as_str())) else { continue };
-        if name.is_internal() || !matches!(context.gateway.topic(name.as_str()), Err(Error::TopicNotFound(_))) {
+        if !matches!(context.gateway.topic(name.as_str()), Err(Error::TopicNotFound(_))) {
             continue;
         }
 
-        let new = NewTopic { name: name.clone(), partitions: None, replication_factor: None, config: BTreeMap::new() };
-        let create = |gateway: Gateway| async move { gateway.create_topic(new).await };
-        let created = context.audited("Metadata", name.as_str(), Value::Null, create).await;
-        if let Err(error @ (Error::Access(_) | Error::TooManyPartitions { .. })) = created {
+        if let Err(error @ (Error::Access(_) | Error::TooManyPartitions { .. })) = create(context, &name).await {
             refusals.insert(name, code(&error));
         }
 
@@ -106,6 +102,27 @@ async fn create_missing(context: &Context, wanted: &[MetadataRequestTopic]) -> H
         tokio::task::yield_now().await;
     }
     refusals
+}
+
+/// Creates a topic with the cluster's defaults, or logs a warning if automatic creation is off.
+async fn create(context: &Context, name: &TopicName) -> Result<(), Error> {
+    // The setting does not apply here, because any `FindCoordinator` request creates these topics too.
+    if name.is_internal() {
+        return context.gateway.create_coordinator_topic(name.as_str()).await;
+    }
+
+    if !context.gateway.auto_creates_topics() {
+        // Many clients only wait or time out, without naming the topic.
+        context.connection.missing_topics.warn(&format!(
+            "a Kafka client asks for the topic '{name}', which does not exist; create the topic, or let clients create \
+             topics with: tidegate cluster config set {AUTO_CREATE_TOPICS}=true"
+        ));
+        return Ok(());
+    }
+
+    let new = NewTopic { name: name.clone(), partitions: None, replication_factor: None, config: BTreeMap::new() };
+    let create = |gateway: Gateway| async move { gateway.create_topic(new).await };
+    context.audited("Metadata", name.as_str(), Value::Null, create).await.map(drop)
 }
 
 /// The cluster state from which one `Metadata` response is built.

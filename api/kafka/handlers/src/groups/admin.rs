@@ -41,7 +41,10 @@ pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -
             .with_group_state(group.state.into())
             .with_group_type(type_name(group.is_classic).into())
     });
-    let queues = if has_type("share") { context.gateway.list_queues(|_| true).await } else { Vec::new() };
+    // Only a group's coordinator lists it, because tools add up the lists of all nodes.
+    let gateway = &context.gateway;
+    let queues =
+        if has_type("share") { gateway.list_queues(|queue| gateway.coordinates(queue)).await } else { Vec::new() };
     let shared = queues.into_iter().map(|overview| {
         ListedGroup::default()
             .with_group_id(text(&overview.queue.name).into())

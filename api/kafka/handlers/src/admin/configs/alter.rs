@@ -88,7 +88,7 @@ async fn alter_all<'r>(
 async fn alter(context: &Context, resource: &AlterConfigsResource, mode: Mode) -> Result<(), Status> {
     let target = &Target::to_alter(&context.gateway, resource.resource_type, &resource.resource_name).await?;
     let image = context.gateway.metadata().image;
-    let change = change_of(target, &target.entries(&image), &resource.configs, mode)?;
+    let change = change_of(target, &target.entries(&context.gateway, &image), &resource.configs, mode)?;
 
     // Kafka's tool for reassignments sets the same throttle on each broker.
     let is_for_one_of_many = matches!(target, Target::Node(_)) && image.brokers().count() > 1;

@@ -80,7 +80,7 @@ fn describe(
             .with_config_type(type_code(entry.kind))
             .with_documentation(request.include_documentation.then(|| entry.description.into()))
     };
-    Ok(target.entries(&gateway.metadata().image).iter().filter(is_wanted).map(config).collect())
+    Ok(target.entries(gateway, &gateway.metadata().image).iter().filter(is_wanted).map(config).collect())
 }
 
 /// Converts a config's type to the type code in a `DescribeConfigs` response.

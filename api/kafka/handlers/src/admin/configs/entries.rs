@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_cluster::MetadataImage;
+use tidegate_cluster::{Gateway, MetadataImage};
 use tidegate_types::cluster_config::{self, ClusterConfigDefinition};
 use tidegate_types::topic_config::{self, ConfigDefinition, ConfigType};
 use tidegate_types::{GroupId, NodeId, group_config};
@@ -97,9 +97,9 @@ pub(crate) fn of_topic(
 
 /// Builds the entries of all cluster-wide configs. As in Kafka, only configs that were set explicitly are marked to be
 /// listed; a client must request the others by name.
-pub(super) fn of_cluster(image: &MetadataImage) -> Vec<Entry> {
+pub(super) fn of_cluster(gateway: &Gateway, image: &MetadataImage) -> Vec<Entry> {
     let entry = |definition: ClusterConfigDefinition| {
-        let default = definition.default_with(image.default_replication_factor());
+        let default = gateway.cluster_default(definition);
         let entry = Entry::new(definition.name, definition.kind(), definition.description(), default);
         let entry = entry.or_from(Source::Cluster, image.config.as_ref(), definition.name);
         Entry { is_listed: !entry.overrides.is_empty(), ..entry }
@@ -108,7 +108,7 @@ pub(super) fn of_cluster(image: &MetadataImage) -> Vec<Entry> {
 }
 
 /// All cluster configs, plus the read-only broker configs that connectors and admin consoles look for.
-pub(super) fn of_node(image: &MetadataImage, node: NodeId) -> Vec<Entry> {
+pub(super) fn of_node(gateway: &Gateway, image: &MetadataImage, node: NodeId) -> Vec<Entry> {
     let facts = [
         ("broker.id", node.to_string()),
         ("default.replication.factor", image.default_replication_factor().to_string()),
@@ -117,7 +117,7 @@ pub(super) fn of_node(image: &MetadataImage, node: NodeId) -> Vec<Entry> {
         ("node.id", node.to_string()),
     ];
     let facts = facts.map(|(name, value)| Entry::constant(name, value));
-    of_cluster(image).into_iter().map(|entry| Entry { is_listed: true, ..entry }).chain(facts).collect()
+    of_cluster(gateway, image).into_iter().map(|entry| Entry { is_listed: true, ..entry }).chain(facts).collect()
 }
 
 pub(super) fn of_group(image: &MetadataImage, group: &GroupId) -> Vec<Entry> {

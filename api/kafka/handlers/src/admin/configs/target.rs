@@ -64,11 +64,11 @@ impl Target {
         }
     }
 
-    pub(super) fn entries(&self, image: &MetadataImage) -> Vec<Entry> {
+    pub(super) fn entries(&self, gateway: &Gateway, image: &MetadataImage) -> Vec<Entry> {
         match self {
             Self::Topic(topic) => entries::of_topic(image, &topic.overrides, topic.replication_factor),
-            Self::Cluster => entries::of_cluster(image),
-            Self::Node(node) => entries::of_node(image, *node),
+            Self::Cluster => entries::of_cluster(gateway, image),
+            Self::Node(node) => entries::of_node(gateway, image, *node),
             Self::Group(group) => entries::of_group(image, group),
         }
     }
