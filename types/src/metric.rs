@@ -158,6 +158,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_cluster_nodes", &[Label { name: "state", values: &["online", "fenced", "stopping"] }], Unit::Count, "Registered nodes, by state."),
     gauge("tidegate_cluster_offline_partitions", &[], Unit::Count, "Partitions of the cluster without a leader."),
     gauge("tidegate_cluster_under_replicated_partitions", &[], Unit::Count, "Partitions of the cluster with fewer in-sync replicas than replicas."),
+    gauge("tidegate_cluster_topics_below_default_replication", &[], Unit::Count, "Topics with fewer replicas than the default, such as topics with one replica in a cluster of several nodes."),
     counter("tidegate_nodes_fenced_total", &[], Unit::Count, "Nodes that were fenced while this node was the controller."),
     counter("tidegate_leader_elections_total", &[Label { name: "kind", values: &["offline", "reassignment", "preferred", "shutdown", "unclean"] }], Unit::Count, "Leaders of partitions that were elected while this node was the controller, by cause."),
     counter("tidegate_isr_shrinks_total", &[], Unit::Count, "Replicas that left the in-sync replicas while this node was the controller."),

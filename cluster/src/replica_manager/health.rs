@@ -140,5 +140,7 @@ impl PartitionRegistry {
         metrics::gauge!("tidegate_cluster_at_min_isr_partitions").set(at_min as f64);
         metrics::gauge!("tidegate_cluster_offline_partitions").set(count(|partition| partition.leader.is_none()));
         metrics::gauge!("tidegate_cluster_under_replicated_partitions").set(count(PartitionState::is_under_replicated));
+        let below_default = image.topics_below_default_replication().count();
+        metrics::gauge!("tidegate_cluster_topics_below_default_replication").set(below_default as f64);
     }
 }

@@ -1,6 +1,7 @@
 //! Nodes that are added and removed, have different roles, or change their address.
 
 use serde_json::{Value, json};
+use tidegate_tests::http;
 use tidegate_tests::nodes::Nodes;
 
 use super::{call, command, must, values, write};
@@ -35,6 +36,10 @@ fn one_voter_grows_to_five_and_shrinks() {
             .all(|partition| !partition["replicas"].as_array().unwrap().contains(&json!(3)))
     );
     assert!(command(&nodes, 4, "cluster status").1.ends_with("topics with fewer replicas than the default: t"));
+    assert!(
+        command(&nodes, 4, "cluster health").1.contains("warning: topics with fewer replicas than the default: t;")
+    );
+    http::await_metric(nodes.at.client(4), "tidegate_cluster_topics_below_default_replication", 1).unwrap();
 
     for (node, words) in [(3, "no other node can take its place"), (4, "move them to other nodes first")] {
         let refused = call(&nodes, 2, "DELETE", &format!("/v1/nodes/{node}"), &Value::Null);

@@ -18,7 +18,7 @@ import { ElectDialog, SpreadButtons } from './leaders';
 import { SpreadDialog } from './moveDialogs';
 import { Moves, useMoves } from './Moves';
 import { Disk, DrainDialog, isDrained, NodeState, ReplaceDialog, useBrokers } from './nodes';
-import { nodeProblems } from './problems';
+import { clusterWarnings, nodeProblems } from './problems';
 
 export function ClusterPage() {
   const cluster = useQuery(clusterQuery);
@@ -73,6 +73,7 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
       {problems.length + cluster.health.fault_count === 0 && <Healthy />}
       <Problems problems={problems} />
       <Faults health={cluster.health} />
+      <Problems problems={clusterWarnings(cluster)} />
       <Stats
         items={[
           [t('Nodes'), count(rows.length)],

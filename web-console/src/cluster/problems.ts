@@ -119,6 +119,14 @@ export function nodeProblems(cluster: ClusterDetail): HealthProblem[] {
   return problems;
 }
 
+/** Risks that do not make the cluster unhealthy. */
+export function clusterWarnings({ topics_below_default_replication: topics = [] }: ClusterDetail): HealthProblem[] {
+  if (topics.length === 0) return [];
+  const reason = `${t('A topic with one replica is lost with its node.')} (${topics.join(', ')})`;
+  const next = t('Add replicas to their partitions.');
+  return [{ tone: 'warning', title: t('Some topics have fewer replicas than the default'), reason, next }];
+}
+
 /** The worst first. The cluster is healthy if there are none. */
 export const clusterProblems = (cluster: ClusterDetail) =>
   [...nodeProblems(cluster), ...faultProblems(cluster)].sort((a, b) => Number(b.tone === 'bad') - Number(a.tone === 'bad'));

@@ -50,6 +50,9 @@ export const overview = {
   'There are no topics yet. These commands create one and write to it:': '还没有主题。以下命令会创建一个主题并写入记录：',
   'There is no controller': '没有控制器',
   'Topics cannot be changed, and no leaders are elected.': '无法修改主题，也不会选举领导者。',
+  'Some topics have fewer replicas than the default': '部分主题的副本数少于默认值',
+  'A topic with one replica is lost with its node.': '只有一个副本的主题会随其节点一起丢失。',
+  'Add replicas to their partitions.': '请为这些主题的分区增加副本。',
   'Write the first record': '写入第一条记录',
   'Only {free} is free. A node with a full disk rejects writes.': '剩余 {free}。磁盘写满的节点不再接收记录。',
   '{n} {n|partition is|partitions are} under-replicated, so another failure can stop writes.':

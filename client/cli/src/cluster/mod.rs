@@ -77,6 +77,9 @@ pub(crate) fn run(command: &ClusterCommand, invocation: &Invocation) -> Result<(
             ClusterCommand::Health(_) => {
                 let health = Health::of(&invocation.watched(client.describe_cluster()).await?);
                 invocation.output.result(&health, |style| health.text(style))?;
+                for warning in &health.warnings {
+                    invocation.output.warning(&warning.detail);
+                }
                 if health.healthy { Ok(()) } else { Err(Failure::CheckFailed) }
             }
         }
@@ -138,6 +141,9 @@ struct Health {
     healthy: bool,
     /// The problems, the most severe first.
     problems: Vec<Problem>,
+    /// Risks that do not make the cluster unhealthy, because scripts that wait for health cannot remove them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<Problem>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -145,6 +151,20 @@ struct Problem {
     /// The kind of problem in kebab-case.
     code: String,
     detail: String,
+}
+
+/// The warning about topics that have fewer replicas than the default. Frameworks such as Faust and FastStream create
+/// their topics with one replica, however large the cluster is.
+fn few_replicas(cluster: &ClusterDescription) -> Option<Problem> {
+    let topics = &cluster.topics_below_default_replication;
+    (!topics.is_empty()).then(|| Problem {
+        code: "few-replicas".to_owned(),
+        detail: format!(
+            "topics with fewer replicas than the default: {}; a topic with one replica is lost with its node, so add \
+             replicas with `tidegate partition move plan --min-replicas`",
+            topics.join(", ")
+        ),
+    })
 }
 
 impl Health {
@@ -179,12 +199,16 @@ impl Health {
                 ),
             );
         }
-        Self { healthy: problems.is_empty(), problems }
+        Self { healthy: problems.is_empty(), problems, warnings: few_replicas(cluster).into_iter().collect() }
     }
 
     /// The health to report when no node responds.
     fn unreachable(error: &Error) -> Self {
-        Self { healthy: false, problems: vec![Problem { code: "no-response".to_owned(), detail: error.to_string() }] }
+        Self {
+            healthy: false,
+            problems: vec![Problem { code: "no-response".to_owned(), detail: error.to_string() }],
+            warnings: Vec::new(),
+        }
     }
 
     /// Formats the cluster's health, with all its problems, as a single line.
@@ -280,6 +304,10 @@ mod tests {
             let health = Health::of(&cluster(&well.replace(from, to)));
             assert_eq!((health.healthy, health.problems[0].code.as_str(), health.problems.len()), (false, code, 1));
         }
+        let few =
+            Health::of(&cluster(&well.replace(r#""voters""#, r#""topics_below_default_replication":["t"],"voters""#)));
+        assert_eq!((few.healthy, few.warnings[0].code.as_str()), (true, "few-replicas"));
+
         let faults = r#""offline_partitions":1,"health":{"status":"degraded","fault_count":3,"faults":[
             {"code":"partition-offline","topic":"t","partition":0,"since":0,"detail":"open t-0: no such file","advice":"a"}]}"#;
         let health = Health::of(&cluster(&well.replace(r#""offline_partitions":0"#, faults)));

@@ -166,6 +166,13 @@ impl MetadataImage {
         u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
     }
 
+    /// The topics with fewer replicas than the default. Internal topics are omitted, because the cluster adds replicas
+    /// to them itself.
+    pub fn topics_below_default_replication(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        let default = self.default_replication_factor();
+        self.topics.values().filter(move |topic| topic.replication_factor < default && !topic.name.is_internal())
+    }
+
     /// The partitions whose replicas could be spread over more racks than they are now. Each broker that has no rack is
     /// counted as a separate rack.
     pub fn partitions_lacking_racks(&self) -> impl Iterator<Item = (&Topic, PartitionIndex)> {

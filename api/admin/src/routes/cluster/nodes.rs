@@ -188,9 +188,7 @@ impl From<&NodeDescription> for NodeDetail {
 
 impl From<&ClusterDescription> for ClusterDetail {
     fn from(cluster: &ClusterDescription) -> Self {
-        let topics = cluster.published.image.topics.values();
-        let default = cluster.published.image.default_replication_factor();
-        let below_default = topics.filter(|topic| topic.replication_factor < default && !topic.name.is_internal());
+        let below_default = cluster.published.image.topics_below_default_replication();
         let lacking = cluster.published.image.partitions_lacking_racks().take(100);
         let lacking = lacking
             .map(|(topic, partition)| PartitionName::from(&TopicPartition { topic: topic.name.clone(), partition }));
