@@ -245,7 +245,7 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define(VALUE_ENCODING, ConfigType::OneOf(&["unknown", "json", "text", "bytes"]), "unknown", "Encoding in which HTTP readers receive values that were written without an encoding, for example by Kafka clients. The stored bytes do not change."),
 ];
 
-/// The topic configs of Kafka 4.4 that Tidegate does not implement, with Kafka's defaults. They are stored all the same,
+/// The topic configs of Kafka 4.4 that Tidegate does not implement, with Kafka's defaults. They are stored anyway,
 /// because tools such as Terraform repeat a change until they read back what they wrote.
 pub const WITHOUT_EFFECT: &[ConfigDefinition] = &[
     only_default("compression.gzip.level", "-1"),

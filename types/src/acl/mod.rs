@@ -30,8 +30,8 @@ pub enum Operation {
     DescribeConfigs,
     /// Changing the configs of a topic or of the cluster.
     AlterConfigs,
-    /// Kafka's permission on the cluster for idempotent producers. It can be allowed, so that Kafka's tools find the ACL
-    /// that they created, but it has no effect: `write` on a topic is enough.
+    /// Kafka's permission on the cluster for idempotent producers. It can be allowed, so that Kafka's tools find the
+    /// ACL that they created, but it has no effect: `write` on a topic is enough.
     IdempotentWrite,
 }
 

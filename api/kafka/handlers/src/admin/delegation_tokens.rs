@@ -1,7 +1,7 @@
-//! Responds to the requests for delegation tokens like a Kafka broker on which they are disabled, as is Kafka's default.
+//! Responds to the requests for delegation tokens like a Kafka broker on which they are disabled, which is the default.
 //!
-//! Tools that are built on franz-go, such as kcl and kminion, guess a broker's release from the requests that it offers.
-//! Kafka has had these requests since 1.1, so a node without them would be taken for Kafka 1.0.
+//! Tools that are built on franz-go, such as kcl and kminion, guess a broker's release from the requests that it
+//! offers. Kafka has had these requests since 1.1, so a node without them would be taken for Kafka 1.0.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{

@@ -64,8 +64,8 @@ pub(super) fn refuse(message: impl std::fmt::Display) -> Status {
 mod tests {
     use super::*;
 
-    /// Kafka 4.4 has 37 topic configs. A new Tidegate config must either be removed from `WITHOUT_EFFECT` or be added to
-    /// `is_unknown_to_kafka`.
+    /// Kafka 4.4 has 37 topic configs. A new Tidegate config must either be removed from `WITHOUT_EFFECT` or be added
+    /// to `is_unknown_to_kafka`.
     #[test]
     fn each_config_of_kafka_is_known_once() {
         let shared = topic_config::DEFINITIONS.iter().filter(|definition| !is_unknown_to_kafka(definition.name));
