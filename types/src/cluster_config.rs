@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::limits;
-use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType};
+use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType, without_effect};
 
 /// The definition of a cluster-wide config, which corresponds to a broker config in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ const fn from(min: i64) -> ConfigType {
 /// The cluster's own configs, as opposed to the defaults for topic configs.
 #[rustfmt::skip] // One config per line.
 const OWN: &[ConfigDefinition] = &[
-    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a missing topic is created when a Kafka client requests its metadata. The client needs permission to create the topic. HTTP requests are not affected."),
+    topic_config::define(AUTO_CREATE_TOPICS, ConfigType::Boolean, "false", "Whether a missing topic is created when a Kafka client requests its metadata. The client needs permission to create the topic. HTTP requests are not affected. The default is true on a node that listens only on loopback and requires no credentials."),
     topic_config::define(AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller automatically moves leadership back to each partition's preferred leader."),
     topic_config::define(HEARTBEAT_INTERVAL, from(10), "300", "Interval between a node's heartbeats to the controller, in ms; capped at a third of broker.session.timeout.ms."),
     topic_config::define(SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
@@ -76,6 +76,22 @@ const OWN: &[ConfigDefinition] = &[
     topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not replicated a record is removed from the in-sync replicas, in ms."),
     topic_config::define(TRANSACTION_TIMEOUT, ConfigType::Integer { min: 1, max: 900_000 }, "900000", "Maximum timeout that a transaction can request, in ms."),
 ];
+
+/// Configs of Kafka's brokers for components that Tidegate does not have, with the defaults of Kafka 4.4. They are
+/// stored for the same reason as [`topic_config::WITHOUT_EFFECT`].
+const OF_KAFKA: [ConfigDefinition; 10] = [
+    without_effect("background.threads", from(1), "10"),
+    without_effect("leader.replication.throttled.rate", ANY_COUNT, "9223372036854775807"),
+    without_effect("log.cleaner.threads", from(0), "1"),
+    without_effect("num.io.threads", from(1), "8"),
+    without_effect("num.network.threads", from(1), "3"),
+    without_effect("num.replica.fetchers", from(1), "1"),
+    without_effect("replica.alter.log.dirs.io.max.bytes.per.second", ANY_COUNT, "9223372036854775807"),
+    without_effect("sasl.kerberos.min.time.before.relogin", ANY_COUNT, "60000"),
+    without_effect("sasl.kerberos.ticket.renew.jitter", ConfigType::Ratio, "0.05"),
+    without_effect("sasl.kerberos.ticket.renew.window.factor", ConfigType::Ratio, "0.8"),
+];
+const ANY_COUNT: ConfigType = ConfigType::Integer { min: 0, max: i64::MAX };
 
 const fn own(name: &'static str) -> ClusterConfigDefinition {
     ClusterConfigDefinition { name, topic_config: None }
@@ -156,7 +172,7 @@ impl ClusterConfigDefinition {
 
     /// Returns the definition that holds the config's type, default value and description.
     fn details(self) -> Option<&'static ConfigDefinition> {
-        self.topic().or_else(|| OWN.iter().find(|own| own.name == self.name))
+        self.topic().or_else(|| OWN.iter().chain(&OF_KAFKA).find(|own| own.name == self.name))
     }
 
     /// The type of the value.
@@ -190,7 +206,7 @@ impl ClusterConfigDefinition {
 
     /// Whether this version of Tidegate implements the config fully, partly or not at all.
     pub fn effect(self) -> ConfigEffect {
-        self.topic().map_or(ConfigEffect::Full, |topic| topic.effect)
+        self.details().map_or(ConfigEffect::Full, |details| details.effect)
     }
 
     fn accepts(self, value: &str) -> bool {
@@ -223,7 +239,7 @@ pub struct Resolved {
     /// The config name that the user gave. It may be an alias with a larger unit, such as `log.retention.hours`.
     pub given: &'static str,
     /// The definition of the config that the given name refers to.
-    pub definition: &'static ClusterConfigDefinition,
+    pub definition: ClusterConfigDefinition,
     /// The factor from the given unit to the stored unit.
     pub unit: i64,
     /// The config's value, converted to the unit in which it is stored.
@@ -231,9 +247,19 @@ pub struct Resolved {
 }
 
 /// Looks up a cluster config by its name, or by an alias such as `log.retention.hours`.
-pub fn definition(name: &str) -> Option<&'static ClusterConfigDefinition> {
-    let own = ALIASES.iter().find(|alias| alias.name == name).map_or(name, |alias| alias.stored_as);
-    DEFINITIONS.iter().find(|definition| definition.name == own)
+pub fn definition(name: &str) -> Option<ClusterConfigDefinition> {
+    let stored_as = ALIASES.iter().find(|alias| alias.name == name).map_or(name, |alias| alias.stored_as);
+    all().find(|definition| definition.name == stored_as)
+}
+
+fn all() -> impl Iterator<Item = ClusterConfigDefinition> {
+    DEFINITIONS.iter().copied().chain(OF_KAFKA.map(|details| own(details.name)))
+}
+
+/// The configs to show for a cluster that has set `config`. A config without an effect is shown only if it is set.
+pub fn listed(config: Option<&BTreeMap<String, String>>) -> impl Iterator<Item = ClusterConfigDefinition> {
+    let is_set = move |name| config.is_some_and(|config| config.contains_key(name));
+    all().filter(move |definition| definition.effect() != ConfigEffect::None || is_set(definition.name))
 }
 
 /// Checks a name and a value, and converts the value to the stored unit.
@@ -316,9 +342,9 @@ pub fn push_networks(config: Option<&BTreeMap<String, String>>) -> Vec<ipnet::Ip
     topic_config::networks(accepted(config, PUSH_NETWORKS)).unwrap_or_default()
 }
 
-/// Whether a Kafka client creates a topic by asking for its metadata.
-pub fn auto_creates_topics(config: Option<&BTreeMap<String, String>>) -> bool {
-    accepted(config, AUTO_CREATE_TOPICS).eq_ignore_ascii_case("true")
+/// Whether a Kafka client creates a topic by asking for its metadata; `None` if the config is not set.
+pub fn auto_creates_topics(config: Option<&BTreeMap<String, String>>) -> Option<bool> {
+    config?.get(AUTO_CREATE_TOPICS)?.parse().ok()
 }
 
 /// The throttle of reassignments that do not set their own throttle, in bytes per second.

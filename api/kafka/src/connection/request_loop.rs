@@ -11,9 +11,7 @@ use futures_util::future::{BoxFuture, OptionFuture, maybe_done};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    ApiKey, ProduceRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-};
+use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use tidegate_cluster::{Error, Gateway, LimitKind, Permits};
 use tidegate_listener::accept::ConnectionGuard;
 use tidegate_listener::stream::Stream;
@@ -76,6 +74,9 @@ pub(super) struct RequestLoop<'c> {
     frames: Frames<'c>,
     sender: Sender,
     login: Login<'c>,
+    /// The context of a `SaslHandshake` request of version 0, until its login ends. After that version, the SASL
+    /// messages in both directions are bare frames without a header.
+    bare_login: Option<Context>,
     fetches: FetchState,
     produces: FuturesOrdered<BoxFuture<'c, Response>>,
 }
@@ -95,6 +96,7 @@ impl<'c> RequestLoop<'c> {
             frames: Frames::new(config),
             sender: Sender::new(),
             login: Login::new(config, &connection.client),
+            bare_login: None,
             fetches: FetchState::default(),
             produces: FuturesOrdered::new(),
         }
@@ -130,6 +132,10 @@ impl<'c> RequestLoop<'c> {
 
     async fn take(&mut self, frame: Frame) -> Result<(), Closed> {
         let begun_at = Instant::now();
+        if let Some(handshake) = self.bare_login.take() {
+            return Box::pin(self.log_in_bare(handshake, &frame.bytes)).await;
+        }
+
         let request = match Request::of(&frame.bytes) {
             Err(WireError::NewerClient { correlation_id }) => {
                 self.finish_produces().await?;
@@ -159,7 +165,9 @@ impl<'c> RequestLoop<'c> {
             ApiKey::ApiVersions => Response::to(&request, Body::of(&versions::api_versions(), version)),
             ApiKey::SaslHandshake => {
                 let mechanism = request.decode::<SaslHandshakeRequest>()?.mechanism;
-                Response::to(&request, Body::of(&self.login.handshake(&mechanism), version))
+                let response = self.login.handshake(&mechanism);
+                self.bare_login = (version == 0 && response.error_code == 0).then(|| self.context(&request));
+                Response::to(&request, Body::of(&response, version))
             }
             ApiKey::SaslAuthenticate => {
                 Response::to(&request, Body::of(&Box::pin(self.log_in(&request)).await?, version))
@@ -188,9 +196,23 @@ impl<'c> RequestLoop<'c> {
         Err(error.into())
     }
 
+    /// Processes a SASL message that came without a header. The response has no field for an error, so a failed login
+    /// only closes the connection, as in Kafka.
+    async fn log_in_bare(&mut self, handshake: Context, message: &[u8]) -> Result<(), Closed> {
+        self.config.gateway.check_lease().await?;
+        let response = self.login.step(message).await.inspect_err(|error| {
+            if !error.code().is_retryable() {
+                handshake.audit_refusal("SaslHandshake", error);
+            }
+        })?;
+
+        self.bare_login = self.login.is_in_progress().then_some(handshake);
+        self.sender.send_bare(&mut self.stream, &response.auth_bytes).await
+    }
+
     async fn produce(&mut self, request: &Request, frame: Frame, begun_at: Instant) -> Result<(), Closed> {
         let (context, admitted) = self.admit(request, frame).await?;
-        let produce: ProduceRequest = request.decode()?;
+        let produce = request.decode_produce()?;
         let is_answered = produce.acks != 0;
         let acknowledged = self.while_responding(records::produce(&context, produce, &admitted.memory)).await?;
         audit_missing_permission(&context, request);
@@ -202,7 +224,11 @@ impl<'c> RequestLoop<'c> {
             let response = acknowledged.await.with_throttle_time_ms(millis(admitted.pause));
             meters.record(ApiKey::Produce, begun_at);
             // The request's memory permit also covers the response, which has one entry per requested partition.
-            Response { header, body: is_answered.then(|| Body::of(&response, version)), admitted: Some(admitted) }
+            Response {
+                header,
+                body: is_answered.then(|| Body::of_produce(&response, version)),
+                admitted: Some(admitted),
+            }
         }));
         Ok(())
     }

@@ -94,11 +94,6 @@ impl MetadataImage {
         cluster_config::transaction_timeout_max(self.config.as_ref())
     }
 
-    /// Whether a Kafka client creates a topic by asking for its metadata.
-    pub fn auto_creates_topics(&self) -> bool {
-        cluster_config::auto_creates_topics(self.config.as_ref())
-    }
-
     /// The configs of a group, which need not exist.
     pub fn group_config(&self, group: &GroupId) -> GroupConfig {
         GroupConfig::of(self.group_configs.get(group.as_str()), self.config.as_ref())
@@ -169,6 +164,13 @@ impl MetadataImage {
     /// The replication factor of a topic that is created without one: the smaller of 3 and the number of brokers.
     pub fn default_replication_factor(&self) -> u16 {
         u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
+    }
+
+    /// The topics with fewer replicas than the default. Internal topics are omitted, because the cluster adds replicas
+    /// to them itself.
+    pub fn topics_below_default_replication(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        let default = self.default_replication_factor();
+        self.topics.values().filter(move |topic| topic.replication_factor < default && !topic.name.is_internal())
     }
 
     /// The partitions whose replicas could be spread over more racks than they are now. Each broker that has no rack is
