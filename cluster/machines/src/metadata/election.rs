@@ -235,7 +235,7 @@ impl Rules<'_> {
         self.nodes.get(&node).map_or(NodeState::Fenced, |node| node.state)
     }
 
-    fn is_online(&self, node: NodeId) -> bool {
+    pub(super) fn is_online(&self, node: NodeId) -> bool {
         self.state(node) == NodeState::Online
     }
 

@@ -120,7 +120,8 @@ async fn get_reassignment(
 /// Cancel a reassignment
 ///
 /// Partitions that are still being moved revert to their previous replicas. Partitions that have finished moving keep
-/// their new replicas. The request is safe to retry.
+/// their new replicas. A new replica also stays if only one previous replica has all acknowledged records. The request
+/// is safe to retry.
 #[utoipa::path(
     delete, path = "/v1/reassignments/{reassignment_id}", operation_id = "cancelReassignment", tag = "cluster", params(ReassignmentPath),
     responses((status = 204, description = "No partition of the reassignment is being moved"))

@@ -216,9 +216,10 @@ impl MetadataState {
         for (id, reassignment) in &mut self.image_mut().reassignments {
             reassignment.is_cancelled |= cancelled.contains(id);
         }
-        self.settle_all(changes, |_, id, partition| {
+        self.settle_all(changes, |rules, id, partition| {
             if let Some(moving) = partition.moving.take_if(|moving| is_meant(id, moving)) {
-                set_replicas(partition, moving.origin);
+                let replicas = replicas_after_cancellation(rules, partition, moving.origin);
+                set_replicas(partition, replicas);
             }
         });
         changes.add(MetadataKey::Cluster);
@@ -299,12 +300,34 @@ impl MetadataState {
 /// replica is in sync or eligible, because the new replicas then have no complete log to offer.
 fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId]) -> bool {
     let is_kept = |node: &NodeId| origin.contains(node);
-    let is_intact = |node| partition.election.loss_risks.get(node).is_none_or(|risk| *risk == LossRisk::Restarted);
-    let kept_eligible = partition.eligible.iter().filter(|node| is_kept(node) && is_intact(node)).count();
+    let kept_eligible = intact_eligible(partition).filter(is_kept).count();
     let drops_complete_log = !partition.in_sync.iter().chain(&partition.eligible).all(is_kept);
     let needed = if drops_complete_log { INTACT_REPLICAS_MIN } else { partition.eligible.len().min(1) };
 
     partition.in_sync.iter().any(is_kept) || kept_eligible >= needed
+}
+
+/// Returns the replicas that remain when a move is cancelled. These are the `origin` replicas, unless only one of them
+/// has all acknowledged records. A new replica with all records then replaces an `origin` replica that lacks some, so
+/// that the records survive the loss of one disk. Rejecting the cancellation instead would block the partition's
+/// reassignment forever if that `origin` replica's node never returns.
+fn replicas_after_cancellation(rules: &Rules<'_>, partition: &PartitionState, mut origin: Vec<NodeId>) -> Vec<NodeId> {
+    let complete = partition.in_sync.iter().copied().chain(intact_eligible(partition));
+    let (kept, new): (Vec<_>, Vec<_>) = complete.partition(|node| origin.contains(node));
+
+    let behind = origin.iter_mut().filter(|node| !kept.contains(node)).min_by_key(|node| rules.is_online(**node));
+    if kept.len() < INTACT_REPLICAS_MIN
+        && let (Some(behind), Some(new)) = (behind, new.first())
+    {
+        *behind = *new;
+    }
+    origin
+}
+
+/// The eligible replicas that are not suspected of having lost records.
+fn intact_eligible(partition: &PartitionState) -> impl Iterator<Item = NodeId> {
+    let is_intact = |node: &NodeId| partition.election.loss_risks.get(node).is_none_or(|it| *it == LossRisk::Restarted);
+    partition.eligible.iter().copied().filter(is_intact)
 }
 
 fn in_sync_effects(before: &[NodeId], after: &[NodeId]) -> impl Iterator<Item = Effect> {

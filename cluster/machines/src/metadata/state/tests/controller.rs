@@ -328,6 +328,26 @@ fn a_cancellation_keeps_enough_replicas_with_all_records() {
     }
 }
 
+/// A cancellation leaves two copies of the acknowledged records, because one disk can fail.
+#[test]
+fn a_cancellation_keeps_a_new_replica_that_has_the_second_copy() {
+    let cases: [(Step, &[u64]); 5] = [
+        (|c| c.catch_up(4).lag(2), &[1, 2, 3]),
+        (|c| c.lag(2).lag(3), &[1, 2, 3]),
+        (|c| c.catch_up(4).lag(2).lag(3), &[1, 4, 3]),
+        (|c| c.catch_up(4).lag(2).fence(3).confirm(), &[1, 2, 4]),
+        (|c| c.catch_up(4).lag(2).lag(3).fence(4), &[1, 4, 3]),
+    ];
+    for (index, (step, replicas)) in cases.into_iter().enumerate() {
+        let mut cluster = Cluster::with(&[1, 2, 3]);
+        step(cluster.reassign(&[4, 5, 6]));
+
+        let id = cluster.partition().moving.as_ref().unwrap().reassignment;
+        cluster.must(&Command::CancelReassignment { id });
+        assert_eq!(cluster.partition().replicas, nodes(replicas), "case {index}");
+    }
+}
+
 /// Only the new replica has the records, although the former one is still eligible.
 #[test]
 fn a_cancellation_does_not_rely_on_an_emptied_replica() {
