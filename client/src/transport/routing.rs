@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 use reqwest::{Method, Url};
 use tidegate_types::ErrorCode;
-use tidegate_types::limits::BATCH_BYTES_DEFAULT;
+use tidegate_types::limits::{BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX};
 use tokio::time::Instant as Deadline;
 
 use super::address::{is_direct, parse_server};
@@ -89,7 +89,7 @@ impl TopicRoute {
             name: Arc::clone(name),
             leaders,
             followers,
-            max_batch_bytes: limit.unwrap_or(BATCH_BYTES_DEFAULT),
+            max_batch_bytes: limit.unwrap_or(BATCH_BYTES_DEFAULT).min(BATCH_BYTES_MAX),
             learned: Instant::now(),
             is_doubtful: AtomicBool::new(false),
         }

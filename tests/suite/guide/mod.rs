@@ -23,7 +23,7 @@ const TRANSLATED: [(&str, &str); 2] =
     [("README.md", "README.zh-CN.md"), ("docs/guide/getting-started.md", "docs/guide/getting-started.zh-CN.md")];
 
 /// All blocks that are not run, with their page and the reason.
-const NOT_RUN: [(&str, &str); 20] = [
+const NOT_RUN: [(&str, &str); 21] = [
     ("README.md", "it builds and starts a node"),
     ("README.md", "it reads until it is stopped"),
     ("README.md", "it belongs to the loops above"),
@@ -40,6 +40,7 @@ const NOT_RUN: [(&str, &str); 20] = [
     ("docs/guide/groups.md", "it reads until it is stopped"),
     ("docs/guide/java.md", "`make test-outside` does these steps"),
     ("docs/guide/java.md", "`make test-outside` does these steps"),
+    ("docs/guide/kafka.md", "it needs Kafka's tools"),
     ("docs/guide/kubernetes.md", "it needs Docker"),
     ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),
     ("docs/guide/move-from-kafka.md", "it needs a Kafka cluster"),

@@ -9,8 +9,7 @@ use super::request::Request;
 
 /// The number of body bytes that the decoder leaves unread; `None` if it rejects the body.
 pub(super) fn unread_bytes(request: &Request) -> Option<usize> {
-    let (mut body, version) = request.decodable();
-    let body = &mut body;
+    let (ref mut body, version) = request.decodable();
     let is_decoded = match request.key {
         ApiKey::Metadata => MetadataRequest::decode(body, version).is_ok(),
         ApiKey::DescribeCluster => DescribeClusterRequest::decode(body, version).is_ok(),

@@ -28,6 +28,7 @@ use tidegate_transfer::record::progress::Progress;
 use tidegate_transfer::record::read::require_partitions;
 use tidegate_transfer::signals::Signals;
 use tidegate_transfer::terminal::output::Format;
+use tidegate_types::limits::{BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX};
 
 use crate::invocation::Invocation;
 pub(crate) use arguments::Arguments;
@@ -108,5 +109,5 @@ fn open_input(mut plan: Plan, from_line: u64, topic: &TopicDescription) -> Resul
 /// The largest record that the topic accepts.
 fn record_bound(topic: &TopicDescription) -> SizeLimit {
     let bytes = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
-    SizeLimit::of_batches(bytes.unwrap_or(tidegate_types::limits::BATCH_BYTES_DEFAULT))
+    SizeLimit::of_batches(bytes.unwrap_or(BATCH_BYTES_DEFAULT).min(BATCH_BYTES_MAX))
 }
