@@ -15,7 +15,7 @@ pub const GROUP_NAME_CHARACTERS_MAX: usize = 255;
 pub const PARTITIONS_PER_TOPIC_MAX: u32 = 10_000;
 /// The size of a batch's header.
 pub const BATCH_HEADER_BYTES: usize = 61;
-/// The largest batch, and the largest value of `max.message.bytes`.
+/// The largest batch, even if `max.message.bytes` is higher.
 pub const BATCH_BYTES_MAX: usize = BODY_BYTES_DEFAULT;
 /// Kafka's default for `max.message.bytes`: 1 MiB, plus the 12 bytes of a batch's base offset and length.
 pub const BATCH_BYTES_DEFAULT: usize = (1 << 20) + 12;

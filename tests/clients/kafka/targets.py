@@ -77,6 +77,7 @@ class Node(Server):
 
     def configure(self, voters, settings):
         own = {"node.id": self.id, "listeners": f"CLIENT://{self.http_address},KAFKA://{self.address}"}
+        own["auto.create.topics.enable"] = "false"
         if len(voters) > 1:
             own["listeners"] += f",PEER://{self.peer_address}"
             own |= {"controller.quorum.voters": ",".join(voters), "cluster.secret": "the secret of a test"}

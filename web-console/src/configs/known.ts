@@ -54,7 +54,7 @@ export const topicConfigOf = (name: string) => RENAMED[name] ?? name.replace(/^l
 
 /** A duration or size in words; empty for other values. */
 export function describeValue(name: string, value: string): string {
-  if (value === '-1' || value === '9223372036854775807') return t('No limit');
+  if (Number(value) < 0 || value === '9223372036854775807') return t('No limit');
   if (!/^\d+$/.test(value)) return '';
   return name.endsWith('.ms') ? duration(Number(value) / 1000) : name.endsWith('.bytes') ? bytes(Number(value)) : '';
 }
@@ -66,7 +66,7 @@ export function normalise(name: string, text: string): string {
 
 /** Whether records that exist now may be deleted because of a change. */
 export function deletesRecords(name: string, before: string, after: string): boolean {
-  const limit = (value: string) => (value === '-1' ? Infinity : Number(value));
+  const limit = (value: string) => (Number(value) < 0 ? Infinity : Number(value));
   if (name === 'cleanup.policy') return after.split(',').some((policy) => !before.includes(policy.trim()));
   return name.startsWith('retention.') && limit(after) < limit(before);
 }

@@ -12,6 +12,7 @@ use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use kafka_protocol::protocol::StrBytes;
 use tidegate_cluster::{Error, Gateway, LimitKind, Permits};
 use tidegate_listener::accept::ConnectionGuard;
 use tidegate_listener::stream::Stream;
@@ -166,7 +167,9 @@ impl<'c> RequestLoop<'c> {
             ApiKey::SaslHandshake => {
                 let mechanism = request.decode::<SaslHandshakeRequest>()?.mechanism;
                 let response = self.login.handshake(&mechanism);
-                self.bare_login = (version == 0 && response.error_code == 0).then(|| self.context(&request));
+                // The client id is a slice of the frame, and would keep the frame alive after its permit is released.
+                let context = || Context { client_id: StrBytes::default(), ..self.context(&request) };
+                self.bare_login = (version == 0 && response.error_code == 0).then(context);
                 Response::to(&request, Body::of(&response, version))
             }
             ApiKey::SaslAuthenticate => {

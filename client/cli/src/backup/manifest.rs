@@ -18,7 +18,7 @@ use tidegate_types::{Offset, TopicName};
 
 const FORMAT: &str = "tidegate-backup";
 /// The version of the backup format. Lower versions were written only by development builds.
-const VERSION: u32 = 5;
+const VERSION: u32 = 6;
 
 /// The manifest with its version and hash.
 #[derive(Serialize, Deserialize)]

@@ -196,7 +196,9 @@ pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<St
         let value = set.get(definition.name);
         let after = value.cloned().unwrap_or_else(|| definition.default().to_owned());
         let after_source = if value.is_some() { "cluster" } else { "default" };
-        if before.is_some_and(|before| before.source == after_source && before.value == after) {
+        let is_unset = before.is_none_or(|before| before.source == "default");
+        let is_same = before.is_some_and(|before| before.source == after_source && before.value == after);
+        if is_same || (is_unset && value.is_none()) {
             continue;
         }
         let pointer = format!("/config/{}", definition.name);

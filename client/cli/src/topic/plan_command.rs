@@ -162,15 +162,14 @@ fn check_partitions(count: u32) -> Result<(), Failure> {
 }
 
 /// Validates the `wanted` topic configs without contacting the server. Each key must be one that the existing topic
-/// (`live`) lists or, for a new topic, one that this program knows. Values of keys that this program knows must be
-/// valid.
+/// (`live`) lists, or one that this program knows. Values of keys that this program knows must be valid.
 fn check_configs(live: Option<&TopicDescription>, wanted: &BTreeMap<String, Option<String>>) -> Result<(), Failure> {
     for (key, value) in wanted {
         let known: Vec<&str> = match live {
             Some(live) => live.config.keys().map(String::as_str).collect(),
             None => topic_config::DEFINITIONS.iter().map(|d| d.name).collect(),
         };
-        if !known.contains(&key.as_str()) {
+        if !known.contains(&key.as_str()) && topic_config::definition(key).is_none() {
             return Err(config_keys::unknown_key(key, known.into_iter()));
         }
         if let (Some(value), Some(_)) = (value, topic_config::definition(key)) {

@@ -191,9 +191,12 @@ fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<S
                 .ok_or_else(|| refuse(format!("cannot append or subtract: {name} is not a list")))?
                 .current()
                 .value;
-            let has = |list, word: &str| words(list).any(|other| other == word);
-            let kept = words(old).filter(|word| operation == APPEND || !has(given, word));
-            let added = words(given).filter(|word| operation == APPEND && !has(old, word));
+
+            let old_words: HashSet<_> = words(old).collect();
+            let removed: HashSet<_> =
+                words(given).filter(|word| operation == SUBTRACT && old_words.contains(word)).collect();
+            let kept = words(old).filter(|word| !removed.contains(word));
+            let added = words(given).filter(|word| operation == APPEND && !old_words.contains(word));
             Ok(Some(kept.chain(added).flat_map(|word| [",", word]).skip(1).collect()))
         }
         (_, None) => Err(Status::invalid(format!("cannot change the config: {name} has no value"))),

@@ -35,8 +35,7 @@ pub(crate) async fn describe_configs(context: &Context, request: DescribeConfigs
         }
         let configs = counted.clone().and_then(|()| {
             let configs = describe(&context.gateway, resource, &request)?;
-            let count: usize = configs.iter().map(|config| 1 + config.synonyms.len()).sum();
-            memory.push(context.gateway.response_memory().admit(count * CONFIG_BYTES)?);
+            memory.push(context.gateway.response_memory().admit(configs.iter().map(response_bytes).sum())?);
             Ok(configs)
         });
         let Status { code, message } = Status::of(&configs);
@@ -51,6 +50,11 @@ pub(crate) async fn describe_configs(context: &Context, request: DescribeConfigs
         consume_budget().await;
     }
     DescribeConfigsResponse::default().with_results(results)
+}
+
+fn response_bytes(config: &DescribeConfigsResourceResult) -> usize {
+    let values = config.synonyms.iter().map(|synonym| &synonym.value).chain([&config.value]);
+    values.map(|value| CONFIG_BYTES + value.as_ref().map_or(0, |value| value.len())).sum()
 }
 
 fn describe(
