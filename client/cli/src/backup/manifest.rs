@@ -339,8 +339,8 @@ mod tests {
     #[test]
     fn other_versions_are_refused() {
         let text = backup().to_text().unwrap();
-        for (version, says) in [(1, "development build"), (3, "development build"), (6, "has format version 6")] {
-            let other = text.replace("\"version\": 5", &format!("\"version\": {version}"));
+        for (version, says) in [(1, "development build"), (5, "development build"), (7, "has format version 7")] {
+            let other = text.replace("\"version\": 6", &format!("\"version\": {version}"));
             let error = Backup::read(&other).unwrap_err();
             assert!(error.contains(says), "{error}");
         }
