@@ -405,6 +405,11 @@ impl Reporter {
         is_new
     }
 
+    /// Whether this kind of health problem is reported for the partition.
+    pub(crate) fn has(&self, kind: FaultKind) -> bool {
+        self.faults.has(kind, self.topic, self.partition.partition)
+    }
+
     /// Marks one kind of health problem as resolved for this partition.
     pub(crate) fn clear(&self, kind: FaultKind) {
         self.faults.lock().partitions.remove(&(kind, self.topic, self.partition.partition));

@@ -149,7 +149,8 @@ impl Gateway {
         self.reassignment(id)
     }
 
-    /// Cancels a reassignment. Partitions that are still moving revert to their previous replicas.
+    /// Cancels a reassignment. Partitions that are still moving revert to their previous replicas. If only one of those
+    /// has all acknowledged records, a new replica with all records stays in place of one that is behind.
     ///
     /// # Errors
     /// [`Error::ReassignmentNotFound`], [`Error::ClusterChangeRefused`], or a quorum error.

@@ -78,6 +78,8 @@ enum FollowError {
          log after the fetch was sent"
     )]
     Shortened,
+    #[error("the replica is damaged, and waits to be discarded")]
+    Damaged,
     #[error(transparent)]
     Log(#[from] Error),
     #[error("the partition is closed")]
@@ -182,7 +184,7 @@ impl Follower {
             }
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
-                FollowError::Log(_) | FollowError::Diverged { .. } => BACKOFF_MAX,
+                FollowError::Log(_) | FollowError::Diverged { .. } | FollowError::Damaged => BACKOFF_MAX,
                 _ => backoff,
             })
             .await;
@@ -209,6 +211,7 @@ impl Follower {
             | FollowError::Call(_)
             | FollowError::NotLeading
             | FollowError::Shortened
+            | FollowError::Damaged
             | FollowError::Closed => {}
         }
         None
@@ -322,6 +325,11 @@ impl Follower {
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
             return Err(FollowError::NotLeading);
+        }
+
+        // A fetch would put the replica back in sync. It could then be elected again before it is discarded.
+        if self.partition()?.is_out_of_sync() && self.partition()?.reporter.has(FaultKind::ReplicaDamaged) {
+            return Err(FollowError::Damaged);
         }
 
         if self.partition()?.may_have_deleted_values() {

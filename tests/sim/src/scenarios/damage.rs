@@ -32,6 +32,8 @@ pub const ALL: &[Workload] = scenarios![
     a_killed_follower_copies_its_lost_directories,
     a_lost_only_replica_does_not_begin_again,
     wrong_bytes_are_repaired,
+    a_damaged_leader_is_repaired_while_the_other_nodes_are_drained,
+    a_cancelled_move_keeps_a_second_copy,
 ];
 
 pub const COMPACTED: &[(&str, &str)] = &[
@@ -234,6 +236,47 @@ async fn wrong_bytes_are_repaired() {
 
     move_to(TOPIC, &[B, C, A]).await;
     assert_values(TOPIC, 0..10).await;
+}
+
+/// The controller prefers C to the drained nodes, so it elects C again as soon as C is in sync.
+async fn a_damaged_leader_is_repaired_while_the_other_nodes_are_drained() {
+    const KEY: &str = "the damaged record";
+    place(TOPIC, &[C, B, A], &[]).await;
+    retry("produce", |gateway| send(gateway, TOPIC, KEY, Some(0), Acks::All)).await.unwrap();
+    drain(A, true).await;
+    drain(B, true).await;
+
+    let find = || memchr::memmem::find(&read_file(C, &first_segment(TOPIC)), KEY.as_bytes());
+    until("the record is in its segment", || find().is_some()).await;
+    let epoch = partition(TOPIC).leader_epoch.get();
+    world().machine(C).disk().files.flip_bit(first_segment(TOPIC).as_ref(), find().unwrap() as u64, 5).unwrap();
+    assert_values(TOPIC, 0..1).await;
+    until("the record is intact again", || find().is_some()).await;
+    until("C leads again", || partition(TOPIC).leader == Some(C)).await;
+
+    // C resigns, its replica is discarded, and C is elected again.
+    assert_eq!(partition(TOPIC).leader_epoch.get(), epoch + 3);
+    drain(A, false).await;
+    drain(B, false).await;
+}
+
+/// The move cannot finish, because B is down. Only A and the new replica have the records.
+async fn a_cancelled_move_keeps_a_second_copy() {
+    place(TOPIC, &[A, B], &[]).await;
+    kill_until_fenced(B).await;
+    let reassign = |gateway: &'static Gateway| async move {
+        Ok(gateway.reassign(&[NewMove { partition: partition_name(TOPIC), replicas: vec![C, B] }], None).await?)
+    };
+    let id = retry("reassign", reassign).await.unwrap().id;
+    until("C is in sync", || partition(TOPIC).in_sync.contains(&C)).await;
+    write(TOPIC, 0..3).await;
+
+    retry("cancel", |gateway| async move { Ok(gateway.cancel_reassignment(id).await?) }).await.unwrap();
+    until_same_metadata().await;
+    assert_eq!(partition(TOPIC).replicas, [A, C]);
+    restart_all().await;
+    move_to(TOPIC, &[C, B]).await;
+    assert_values(TOPIC, 0..3).await;
 }
 
 /// Creates a topic with one partition. The log stays in one segment unless `config` sets `segment.ms`.

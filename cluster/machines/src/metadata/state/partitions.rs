@@ -294,9 +294,9 @@ impl MetadataState {
     }
 }
 
-/// Whether a move can be cancelled without losing acknowledged records. Cancelling keeps the `origin` replicas and
-/// deletes the new ones, so an `origin` replica must be in sync, or two must be eligible to lead and not suspected of
-/// data loss. Two are needed because the disk of one may have been restored from an older copy. One is enough if no new
+/// Whether a move can be cancelled without losing acknowledged records. Cancelling deletes the new replicas, or all
+/// but one of them, so an `origin` replica must be in sync, or two must be eligible to lead and not suspected of data
+/// loss. Two are needed because the disk of one may have been restored from an older copy. One is enough if no new
 /// replica is in sync or eligible, because the new replicas then have no complete log to offer.
 fn is_safe_to_cancel(partition: &PartitionState, origin: &[NodeId]) -> bool {
     let is_kept = |node: &NodeId| origin.contains(node);
