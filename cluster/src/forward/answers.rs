@@ -249,13 +249,18 @@ impl OwnPartitions {
         if self.metadata.borrow().image.topic(of.topic.as_str()).is_none_or(|topic| topic.partition_count() < count) {
             return Err(Error::LeaderUnavailable);
         }
+
+        // An error does not end the search, so that all new leaders confirm their in-sync replicas at the same time.
+        let mut result = Ok(None);
         for partition in partitions {
             of.partition = *partition;
-            if let Some(id) = self.get(&of)?.find_key(ids, count).await? {
-                return Ok(Some(id));
+            match async { self.get(&of)?.find_key(ids, count).await }.await {
+                Ok(Some(id)) => return Ok(Some(id)),
+                Ok(None) => {}
+                Err(error) => result = Err(error),
             }
         }
-        Ok(None)
+        result
     }
 
     async fn trim(&self, of: &PartitionRef, before: u64) -> Result<Offset, Error> {

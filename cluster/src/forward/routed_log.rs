@@ -257,6 +257,7 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         role_start: state.known_end().unwrap_or(log_end),
         repairs,
         is_matched: false,
+        is_confirmed: false,
         is_abandoned: false,
         is_under_min_isr: false,
         followers: None,

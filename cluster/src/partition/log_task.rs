@@ -184,6 +184,7 @@ impl LogTask {
                 Message::Job(job) => self.jobs.push_back(job),
                 Message::Assign(assignment) => self.hand_over.push(assignment),
                 Message::Interrupted(epoch) => self.hand_over.interrupted = epoch,
+                Message::Confirm => self.leader.request_confirmation(),
                 Message::Replica(progress) => {
                     self.leader.note_progress(progress);
                     self.update_offsets();

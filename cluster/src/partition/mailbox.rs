@@ -63,6 +63,8 @@ pub(super) enum Message {
     /// With `Some(epoch)`, this follower's replication from the leader of that epoch has stopped. With `None`, it has
     /// resumed.
     Interrupted(Option<LeaderEpoch>),
+    /// Makes a new leader confirm its in-sync replicas to the controller, even if the partition is idle.
+    Confirm,
     /// Closes the log after everything before this message. The reply is the synced end of the log.
     Close(oneshot::Sender<Result<Offset, Error>>),
 }
@@ -73,7 +75,7 @@ impl Message {
         match self {
             Self::Append(append) => append.turn_away(&Error::LeaderUnavailable),
             Self::Job(job) => job.refuse(),
-            Self::Assign(_) | Self::Replica(_) | Self::Interrupted(_) | Self::Close(_) => {}
+            Self::Assign(_) | Self::Replica(_) | Self::Interrupted(_) | Self::Confirm | Self::Close(_) => {}
         }
     }
 }

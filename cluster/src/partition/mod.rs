@@ -67,7 +67,7 @@ pub(crate) use self::replication::in_sync::Proposals;
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;
-use crate::faults::Reporter;
+use crate::faults::{FaultKind, Reporter};
 use crate::idempotence::FirstSequences;
 use crate::limits::{Limit, LimitKind, Permits};
 use crate::stored::append::{
@@ -352,7 +352,8 @@ impl Partition {
     /// key that the search did not find.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not acknowledged yet.
+    /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not acknowledged yet. Also if
+    /// the key was not found but another replica that could still be elected may have its records.
     pub(crate) async fn find_key(&self, ids: &[i64], partition_count: u32) -> Result<Option<i64>, Error> {
         if self.checked_partitions.load(Ordering::Acquire) < partition_count {
             // A write that was decided before the change may be in progress.
@@ -362,8 +363,25 @@ impl Partition {
 
         match ids.iter().find_map(|id| self.keys.find(*id)) {
             Some(key) if key.offset >= self.offsets().high_watermark => Err(Error::LeaderUnavailable),
+            None if !self.has_all_surviving_records() => {
+                // A closed partition needs no confirmation.
+                let _ = self.mailbox.send(Message::Confirm).await;
+                Err(Error::LeaderUnavailable)
+            }
             found => Ok(found.map(|key| key.id)),
         }
+    }
+
+    /// Whether this replica leads, and no replica with records that it lacks can win a clean election. A failed log
+    /// does not qualify, because its repair removes records that the followers may have.
+    fn has_all_surviving_records(&self) -> bool {
+        let has_failed = self.reporter.has(FaultKind::PartitionReadOnly);
+        let offsets = self.offsets();
+        let image = &self.context.metadata.borrow().image;
+        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
+
+        let is_leading = state.is_some_and(|state| offsets.role == RoleChange::Leading { epoch: state.leader_epoch });
+        offsets.is_sole_replica() || (is_leading && offsets.is_confirmed && !has_failed)
     }
 
     /// Runs `job` with the log, on a disk thread, before the next write. Once the job is queued, it runs even if the

@@ -186,6 +186,10 @@ impl Leader {
         }
     }
 
+    pub(super) fn request_confirmation(&mut self) {
+        self.high_watermark.request_confirmation();
+    }
+
     /// Decides whether followers should leave or join the in-sync replicas. Also returns when the next review is due.
     pub(super) fn review_in_sync(&mut self, review: InSyncContext<'_>) -> (Option<Proposal>, Option<Instant>) {
         self.high_watermark.review(review, !self.queue.is_empty())
@@ -241,9 +245,15 @@ impl Leader {
         }
         let shortage =
             self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
-        if let (Decision::Write, Some((in_sync, needed))) = (&decision, shortage) {
+        let is_new = matches!(decision, Decision::Write | Decision::Buffer(_));
+        if let Some((in_sync, needed)) = shortage.filter(|_| is_new) {
             return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
         }
+        // The request that a lookup asks for may be in the log of an earlier leader, which can still be elected.
+        if is_new && append.payload.is_none() && !append.sequences.is_empty() && !self.offsets().is_confirmed {
+            return append.reply.send(Err(Error::LeaderUnavailable));
+        }
+
         let epoch = self.offsets().role.epoch();
         let (first, last, origin) = match decision {
             Decision::Write if append.known_partitions.is_some_and(|known| known < context.partition_count) => {
@@ -391,7 +401,9 @@ impl Leader {
 
     /// Rejects an append. If the append has `acks=all` and conflicts with records in the log, the error is sent only
     /// once the high watermark has reached `log_end`. Until then, a failover could remove the conflicting records, and
-    /// a delayed attempt of the same request could succeed after the client was told that it had failed.
+    /// a delayed attempt of the same request could succeed after the client was told that it had failed. A new
+    /// leader must also have confirmed its in-sync replicas, because an earlier leader with the request's records could
+    /// otherwise be elected again.
     fn reject(&mut self, reply: AppendReply, error: Error, log_end: Offset) {
         let is_conflict = matches!(
             error,
@@ -401,7 +413,8 @@ impl Leader {
                 | Error::IdempotencyKeyReused
                 | Error::Transaction(TransactionError::ConditionFailed { .. })
         );
-        if !is_conflict || reply.acks != Acks::All || self.high_watermark.get() >= log_end {
+        let is_final = || self.high_watermark.get() >= log_end && self.offsets().is_confirmed;
+        if !is_conflict || reply.acks != Acks::All || is_final() {
             return reply.send(Err(error));
         }
 

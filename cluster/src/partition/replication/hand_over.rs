@@ -127,6 +127,7 @@ mod tests {
                 role_start,
                 repairs: 0,
                 is_matched: true,
+                is_confirmed: false,
                 is_abandoned: false,
                 is_under_min_isr: false,
                 followers: None,

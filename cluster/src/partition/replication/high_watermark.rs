@@ -45,6 +45,9 @@ pub(crate) struct PartitionOffsets {
     pub(crate) repairs: u32,
     /// Whether this follower has removed the records that its current leader does not have.
     pub(crate) is_matched: bool,
+    /// Whether this leader has confirmed its ISR to the controller in its epoch. Until then, a replica with records
+    /// that this leader lacks can still be elected.
+    pub(crate) is_confirmed: bool,
     /// Whether this leader was replaced while its disk is stalled, so that it can neither finish replicating its log
     /// nor become a follower yet.
     pub(crate) is_abandoned: bool,
@@ -130,6 +133,8 @@ pub(crate) struct HighWatermark {
     counted_before: Offset,
     offsets: PartitionOffsets,
     followers: InSync,
+    /// Whether a request is waiting for the leader to confirm its ISR, although nothing has to be written.
+    is_confirmation_wanted: bool,
 }
 
 impl HighWatermark {
@@ -150,12 +155,18 @@ impl HighWatermark {
             role_start,
             repairs: 0,
             is_matched: false,
+            is_confirmed: false,
             is_abandoned: false,
             is_under_min_isr: false,
             followers: None,
         };
-        let mut high_watermark =
-            Self { durability, counted_before: Offset::ZERO, offsets, followers: InSync::default() };
+        let mut high_watermark = Self {
+            durability,
+            counted_before: Offset::ZERO,
+            offsets,
+            followers: InSync::default(),
+            is_confirmation_wanted: false,
+        };
         high_watermark.set_log_start(log_start);
         high_watermark.set_replicas(assignment);
         high_watermark
@@ -191,10 +202,12 @@ impl HighWatermark {
             role: assignment.role,
             role_start: self.offsets.log_end,
             is_matched: false,
+            is_confirmed: false,
             ..self.offsets
         };
         let log_start = std::mem::take(&mut self.followers).log_start;
         self.followers.log_start = log_start;
+        self.is_confirmation_wanted = false;
         self.set_replicas(assignment);
     }
 
@@ -202,7 +215,13 @@ impl HighWatermark {
     pub(crate) fn set_replicas(&mut self, assignment: &Assignment) {
         self.followers.assign(assignment);
         self.offsets.is_under_min_isr = assignment.is_under_min_isr && assignment.role.refusal().is_none();
+        self.offsets.is_confirmed |= !assignment.is_unconfirmed && assignment.role.refusal().is_none();
         self.update();
+    }
+
+    /// Makes the leader confirm its ISR in this epoch, which an idle partition does not do while a replica is away.
+    pub(crate) fn request_confirmation(&mut self) {
+        self.is_confirmation_wanted = true;
     }
 
     /// Records the log ends that a follower has reported.
@@ -248,6 +267,7 @@ impl HighWatermark {
         if role.refusal().is_some() {
             return (None, None);
         }
+        let has_appends = has_appends || (self.is_confirmation_wanted && !self.offsets.is_confirmed);
         self.followers.review(
             review,
             self.durability,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use tidegate_cluster::peer::message::Kind;
 use tidegate_cluster::{
     Acks, BrokerConfig, ElectionOutcome, FaultKind, FetchRequest, Gateway, Isolation, NewMove, NewTopic, OffsetReset,
     PartitionState, ProduceOptions, RequestIdentity, StartPosition, TopicChange,
@@ -17,6 +18,7 @@ use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{Failure, Record, decode, fetch_limits, new_record, request_to, retry};
 use crate::disk::Disk;
+use crate::network::{Effect, Rule};
 use crate::trace::times_logged;
 use crate::workloads::Workload;
 use crate::world::world;
@@ -390,6 +392,20 @@ pub async fn assert_values(topic: &'static str, expected: Range<u8>) {
 pub async fn until_same_metadata() {
     let versions = || world().gateways().map(|gateway| gateway.metadata().version);
     until("all nodes have the same metadata", || versions().min() == versions().max()).await;
+}
+
+/// Creates the topic on C and B with one record. Later records reach only C, until the network's rules are cleared.
+pub async fn hold_replication_from_c() {
+    create_topic_on(&[C, B]).await;
+    retry("produce", |gateway| produce(gateway, 0)).await.unwrap();
+
+    let effect = Effect::Hold(Kind::Replicate);
+    world().network.lock().push(Rule {
+        from: [B, C].into(),
+        to: [B, C].into(),
+        effect,
+        until: Duration::from_secs(600),
+    });
 }
 
 pub fn kill(nodes: &[NodeId]) {

@@ -7,6 +7,7 @@ macro_rules! scenarios {
     ($($name:ident,)*) => { &[$(Workload { name: stringify!($name), run: || Box::pin($name()) },)*] };
 }
 
+mod added_partitions;
 mod damage;
 mod failover;
 mod health;
@@ -24,6 +25,7 @@ use crate::settings;
 use crate::workloads::Workload;
 
 const ALL: &[&[Workload]] = &[
+    added_partitions::ALL,
     failover::ALL,
     health::ALL,
     damage::ALL,

@@ -20,6 +20,7 @@ use tidegate_types::{
 };
 use tokio::time::sleep;
 
+use super::damage::{hold_replication_from_c, until_same_metadata};
 use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{self, init_producer, kafka_batch, request, request_to, retry};
@@ -31,6 +32,7 @@ use crate::world::world;
 
 pub const ALL: &[Workload] = scenarios![
     a_replaced_leader_reports_no_sequence_gap,
+    an_unconfirmed_leader_reports_no_sequence_gap,
     an_election_does_not_wait_for_an_empty_store,
     a_backlog_of_audit_events_is_written,
     a_damaged_replica_costs_a_queue_no_record,
@@ -49,7 +51,6 @@ pub const ALL: &[Workload] = scenarios![
     the_scan_ignores_a_torn_record_that_was_never_synced,
     a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried,
     a_node_that_is_unsure_of_the_time_accepts_current_timestamps,
-    partitions_added_by_a_node_with_a_wrong_clock_repeat_no_request,
 ];
 
 /// C refuses connections, so it is replaced while its lease is still valid. It lacks the producer's second record.
@@ -435,7 +436,7 @@ async fn a_transaction_that_is_aborted_before_its_offsets_arrive_can_be_retried(
 }
 
 /// C restarts with a wrong clock. It can compare that clock only with A's, so it cannot tell which of the two is wrong.
-async fn make_c_unsure_of_the_time(offset_days: i64) {
+pub async fn make_c_unsure_of_the_time(offset_days: i64) {
     kill_until_fenced(B).await;
     world().machine(C).state.lock().clock.wall_offset_ms = offset_days * 86_400_000;
     world().machine(C).crash(Crash::Kill, Duration::ZERO);
@@ -455,31 +456,16 @@ async fn a_node_that_is_unsure_of_the_time_accepts_current_timestamps() {
     restart(B);
 }
 
-/// The time of each change decides how long nodes look for a request's first attempt in the earlier partitions.
-async fn partitions_added_by_a_node_with_a_wrong_clock_repeat_no_request() {
-    let grow = |partitions| {
-        move |gateway: &'static Gateway| async move {
-            let change = TopicChange { partitions: Some(partitions), config: BTreeMap::new() };
-            Ok(gateway.alter_topic(TOPIC, change).await?)
-        }
-    };
-    let write = |gateway: &'static Gateway| async move {
-        let topic = gateway.topic(TOPIC)?;
-        let options = ProduceOptions { identity: RequestIdentity::Key("key".to_owned()), ..ProduceOptions::default() };
-        let mut produce = gateway.produce(&topic, gateway.route(&topic, options).await?)?;
-        produce.push(&client::new_record(None, Some(b"value")))?;
-        let written = produce.submit()?.wait(Duration::from_secs(4)).await?.partitions.remove(0);
-        Ok((written.partition, written.receipt.unwrap().base_offset))
-    };
-    create_topic_on(&[A]).await;
-    retry_on(A, grow(2)).await.unwrap();
-    let first_attempt = retry_on(A, write).await.unwrap();
+/// Only C has the producer's last two records. B leads alone, so C can still be elected with them.
+async fn an_unconfirmed_leader_reports_no_sequence_gap() {
+    hold_replication_from_c().await;
+    let attempts = [1, 2].map(|sequence| request_to(C, "produce", move |gateway| produce(gateway, sequence)));
+    assert!(futures_util::future::join_all(attempts).await.iter().all(Result::is_err));
+    kill_until_fenced(C).await;
+    until_same_metadata().await;
 
-    for (offset_days, partitions) in [(-10, 3), (10, 4)] {
-        make_c_unsure_of_the_time(offset_days).await;
-        retry_on(C, grow(partitions)).await.unwrap();
-    }
-    restart(B);
-    until_healthy().await;
-    assert_eq!(retry_on(B, write).await.unwrap(), first_attempt);
+    let failure = request_to(B, "produce", |gateway| produce(gateway, 2)).await.unwrap_err();
+    assert!(failure.is_transient(), "{failure}");
+    world().network.lock().clear();
+    restart(C);
 }
