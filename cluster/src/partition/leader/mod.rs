@@ -243,15 +243,10 @@ impl Leader {
         if let Some((producer, _)) = append.sequences.first().filter(|_| append.is_in_order) {
             decision = decision.in_order(*producer, &self.first_sequences, context.instant);
         }
-        let shortage =
-            self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
-        let is_new = matches!(decision, Decision::Write | Decision::Buffer(_));
-        if let Some((in_sync, needed)) = shortage.filter(|_| is_new) {
-            return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
-        }
-        // The request that a lookup asks for may be in the log of an earlier leader, which can still be elected.
-        if is_new && append.payload.is_none() && !append.sequences.is_empty() && !self.offsets().is_confirmed {
-            return append.reply.send(Err(Error::LeaderUnavailable));
+        if matches!(decision, Decision::Write | Decision::Buffer(_))
+            && let Some(error) = self.why_not_now(&append)
+        {
+            return append.reply.send(Err(error));
         }
 
         let epoch = self.offsets().role.epoch();
@@ -293,6 +288,16 @@ impl Leader {
             return append.reply.send(Err(Error::WriteOutcomeUnknown));
         }
         self.acknowledge(append.reply, receipt, write);
+    }
+
+    /// Why a request that is not in this log must be retried later, if there is a reason.
+    fn why_not_now(&self, append: &Append) -> Option<Error> {
+        if append.payload.is_some() {
+            let (in_sync, needed) = self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All)?;
+            return Some(Error::NotEnoughReplicas { in_sync, needed });
+        }
+        // The request that a lookup asks for may be in the log of an earlier leader, which can still be elected.
+        (!append.sequences.is_empty() && !self.offsets().is_confirmed).then_some(Error::LeaderUnavailable)
     }
 
     /// Adds a commit or abort marker to the next disk write, if the marker's transaction is still open. Whether or not

@@ -239,6 +239,11 @@ impl Follower {
                 self.lacks_producers.store(false, Ordering::Relaxed);
             }
 
+            // A fetch would put the replica back in sync. It could then be elected again before it is discarded.
+            if self.partition()?.is_out_of_sync() && self.partition()?.reporter.has(FaultKind::ReplicaDamaged) {
+                return Err(FollowError::Damaged);
+            }
+
             let is_full = self.partition()?.reporter.is_disk_full();
             let reported = if is_full { Some(FollowerProblem::DiskFull) } else { problem.take() };
             self.fetch(&mut known, reported, &mut permit).await?;
@@ -325,11 +330,6 @@ impl Follower {
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
             return Err(FollowError::NotLeading);
-        }
-
-        // A fetch would put the replica back in sync. It could then be elected again before it is discarded.
-        if self.partition()?.is_out_of_sync() && self.partition()?.reporter.has(FaultKind::ReplicaDamaged) {
-            return Err(FollowError::Damaged);
         }
 
         if self.partition()?.may_have_deleted_values() {
