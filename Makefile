@@ -161,6 +161,9 @@ bench/queues: benches ## Compare queues with Kafka's share groups and NATS JetSt
 	@.ci/setup kafka
 	@exec tests/benches/scripts/queues.py $(BIN) $(ARGS)
 
+bench/push: node ## Measure how failing push endpoints delay healthy ones; takes 20 minutes (ARGS="--minutes 10 --queues 500 --rate 100")
+	@ulimit -n hard; exec tests/benches/scripts/push.py $(BIN)/tidegate $(ARGS)
+
 bench/sdk: setup-test node ## Compare the Python and TypeScript clients with kafka-python and kafkajs (ARGS="--rounds 5")
 	@$(WITH_NODEJS) tests/benches/scripts/sdk.py $(BIN)/tidegate $(ARGS)
 

@@ -24,7 +24,7 @@ STREAMS = {"followTopic", "openSocket"}
 REPEATABLE_POSTS = set("""
     abortTransaction checkAcl commitTransaction createToken discardDeadLetters drainNode exportAccounts fetchPartitions
     heartbeat importAccounts initProducer leaveGroupByPost planReassignment pollGroup redriveDeadLetters searchTopic
-    settleRecord settleRecords trimPartition undrainNode
+    settleRecord settleRecords trimPartition undrainNode cancelJob retryJob retryFailedJobs deadLetterFailedJobs
 """.split())
 KEY = "Idempotency-Key"
 

@@ -36,9 +36,9 @@ pub use gateway::{
     TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
 };
 pub use gateway::{
-    ChangedQueue, DeadLetters, Job, Peeked, PeekedDeadLetter, PeekedRecord, QueueChange, QueueDescription,
-    QueueOverview, QueuePosition, QueueRecord, QueueStart, QueueStats, ReceiveRequest, Received, RecordAck, Revoked,
-    SeekTarget, ShareHeartbeat, StallReport, Timing, Unsent,
+    ChangedQueue, DeadLetterPage, DeadLetterQuery, DeadLetters, FoundJob, Job, JobHandle, Peeked, PeekedDeadLetter,
+    PeekedRecord, QueueChange, QueueDescription, QueueOverview, QueuePosition, QueueRecord, QueueStart, QueueStats,
+    ReceiveRequest, Received, RecordAck, Revoked, SeekTarget, ShareHeartbeat, StallReport, Timing, Unsent,
 };
 pub use idempotence::ProducerIdentity;
 pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
@@ -46,7 +46,7 @@ pub use node::config::{
     BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, PRODUCER_EXPIRATION,
     REPAIR_BACKOFF, RETENTION_CHECK_INTERVAL,
 };
-pub use node::rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
+pub use node::rates::{GroupPace, QueuePace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use node::steady_clock::SteadyClock;
 pub use partition::RoleChange;
 pub use replica_manager::RoleChanges;

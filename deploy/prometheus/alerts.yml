@@ -221,7 +221,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Queue {{ $labels.queue }} is stalled"
-          description: "The queue cannot do part of its work. Run `tidegate queue describe` to see the cause. The stall does not drop any records."
+          description: "The queue cannot do part of its work, or its push endpoint is failing or disabled. Run `tidegate queue describe` to see the cause. The stall does not drop any records."
           runbook: docs/guide/alerts.md#tidegatequeuestalled
       - alert: TidegateQueueBehind
         expr: max by (job, queue) (tidegate_queue_oldest_ready_seconds) > 900

@@ -32,7 +32,7 @@ class Mailer:
 
     def __init__(self):
         self.sent = {}
-        self.failures = 0
+        self.failed = set()
 
     def handle(self, record):
         # A push can come twice, with the same id. A real mailer keeps the ids in its database.
@@ -40,8 +40,8 @@ class Mailer:
             return 204, {}
         if "@" not in record["value"]["email"]:
             return 422, {"Tidegate-Retry": "never"}
-        if record["delivery"] == 1 and record["key"].endswith("3"):
-            self.failures += 1
+        if record["id"] not in self.failed and record["key"].endswith("3"):
+            self.failed.add(record["id"])
             return 500, {}
         self.sent[record["id"]] = record["key"]
         return 204, {}
@@ -65,8 +65,8 @@ def check(tg, count, mailer):
     assert stock == left, (stock, left)
 
     dead = [record.key for record in tg.follow("mail.dlq", start="earliest", idle_timeout=0)]
-    assert sorted([*mailer.sent.values(), *dead]) == sorted(states) and len(dead) == count // 100 and mailer.failures > 0
-    print(f"ok: {len(mailer.sent)} mails, {mailer.failures} of them after a retry; {len(dead)} dead letters; the stock is right")
+    assert sorted([*mailer.sent.values(), *dead]) == sorted(states) and len(dead) == count // 100 and len(mailer.failed) > 0
+    print(f"ok: {len(mailer.sent)} mails, {len(mailer.failed)} of them after a retry; {len(dead)} dead letters; the stock is right")
 
 
 def main(on):

@@ -134,7 +134,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_unlisted_groups", &[], Unit::Count, "Pairs of group and topic without their own time series: only 1,000 have them."),
     // Queues.
     gauge("tidegate_queue_records", &[QUEUE, Label { name: "state", values: &["unread", "ready", "blocked", "delayed", "leased", "dead_lettering", "dead"] }], Unit::Count, "Records that the queue has not finished, and dead letters that are neither redriven nor discarded. Only the queue's coordinator reports these series."),
-    counter("tidegate_queue_ended_records_total", &[QUEUE, Label { name: "end", values: &["acknowledged", "dead", "expired", "compacted", "lost", "skipped"] }], Unit::Count, "Records that the queue has finished since it was created, by outcome."),
+    counter("tidegate_queue_ended_records_total", &[QUEUE, Label { name: "end", values: &["acknowledged", "dead", "expired", "compacted", "lost", "skipped", "cancelled"] }], Unit::Count, "Records that the queue has finished since it was created, by outcome."),
     gauge("tidegate_queue_oldest_ready_seconds", &[QUEUE], Unit::Seconds, "Age of the record that a worker gets next, by its timestamp or its due time; 0 if no record is ready."),
     gauge("tidegate_queue_stalled", &[QUEUE], Unit::Count, "1 if a limit or an error stops a part of the queue's work; `tidegate queue describe` has the reason."),
     counter("tidegate_queue_pushes_total", &[Label { name: "outcome", values: &["delivered", "failed", "throttled", "unreachable"] }], Unit::Count, "Requests that the queues of this node have sent to their endpoints, by outcome."),

@@ -41,8 +41,8 @@ impl AuditedBody {
         Err(ApiError::new(ErrorCode::BodyTooLarge, detail).with("limit", self.bytes_max))
     }
 
-    /// Stores a successfully parsed body for the audit event. The password, the path of a push URL, and the fields at
-    /// the `ignored` JSON pointers are removed.
+    /// Stores a successfully parsed body for the audit event. The password, the secrets of a push, the path of a push
+    /// URL, and the fields at the `ignored` JSON pointers are removed.
     ///
     /// # Errors
     /// 400 `malformed-body` if an ignored field has a number too large, or nesting too deep, for an audit event.
@@ -55,7 +55,9 @@ impl AuditedBody {
             let field = json_pointer::unescape(field);
             body.pointer_mut(parent).and_then(Value::as_object_mut).map(|object| object.remove(&field));
         }
-        body.get_mut("password").into_iter().for_each(|field| *field = "(left out)".into());
+        for secret in ["/password", "/signing_secret", "/push/headers"] {
+            body.pointer_mut(secret).into_iter().for_each(|field| *field = "(left out)".into());
+        }
         if let Some(Value::String(url)) = body.pointer_mut("/push/url") {
             *url = Url::parse(url).map(|url| url.origin().ascii_serialization()).unwrap_or_default() + "/…";
         }

@@ -82,9 +82,11 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
         "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets",
     ),
     (group(Operation::Read), None, "resetOffsets"),
-    (group(Operation::Describe), None, "getQueue getQueuePositions"),
+    (group(Operation::Describe), None, "getQueue getQueuePositions getQueueStats"),
     (group(Operation::Read), None, "receiveRecords receiveValue settleRecords settleRecord peekQueue exportQueue"),
     (group(Operation::Read), CHANGE, "ensureQueue seekQueue redriveDeadLetters discardDeadLetters"),
+    (group(Operation::Read), None, "getJob"),
+    (group(Operation::Read), CHANGE, "cancelJob retryJob resendJob retryFailedJobs deadLetterFailedJobs"),
     (group(Operation::AlterConfigs), CHANGE, "alterQueue importQueue deletePush rotatePushSecret testPush"),
     (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets deleteQueue"),
     (

@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 
 use super::address::{Allowed, Denied, destination};
 use super::flow::ResponseKind;
-use super::message::Message;
+use super::message::{Message, custom_headers};
 use crate::state::ApiState;
 
 const URL_BYTES_MAX: usize = 2_048;
@@ -132,6 +132,7 @@ pub(super) struct Endpoint {
     pub(super) guard: Arc<AddressGuard>,
     tls: Arc<ClientConfig>,
     timeout: Duration,
+    headers: Arc<HeaderMap>,
 }
 
 /// An HTTP client that sends one request at a time, and therefore needs only one socket.
@@ -156,7 +157,12 @@ impl Endpoint {
         let is_https = guard.url.scheme() == "https";
         let tls = run_blocking(move || outgoing(None, is_https)).await;
         let tls = tls.map_err(|error| error.to_string())?.map_err(|error| format!("TLS cannot be set up: {error}"))?;
-        Ok(Self { guard: Arc::new(guard), tls: Arc::new(tls), timeout: Duration::from_millis(push.timeout_ms.into()) })
+        Ok(Self {
+            guard: Arc::new(guard),
+            tls: Arc::new(tls),
+            timeout: Duration::from_millis(push.timeout_ms.into()),
+            headers: Arc::new(custom_headers(&push.headers)?),
+        })
     }
 
     /// Reuses the HTTP client `earlier` if it was created under the current IP address rules, or else creates one.
@@ -188,7 +194,8 @@ impl Endpoint {
     ) -> (ResponseKind, PushAttempt) {
         let time = node.now();
         let begun = Instant::now();
-        let headers = message.signed_headers(keys, time);
+        let mut headers = message.signed_headers(keys, time);
+        headers.extend(HeaderMap::clone(&self.headers));
         let sent = async {
             let usable = self.client(client.take())?;
             client.insert(usable).http.post(self.guard.url.clone()).headers(headers).body(message.body).send().await
@@ -209,7 +216,7 @@ impl Endpoint {
                 (answer, Some(status), None)
             }
             Err(error) => (
-                if error.is_connect() { ResponseKind::Unreachable } else { ResponseKind::Broken },
+                if error.is_connect() { ResponseKind::Unreachable } else { ResponseKind::Failed { retry_after: None } },
                 None,
                 Some(reason(&error)),
             ),

@@ -3,12 +3,12 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use ring::{digest, hmac};
 use serde_json::json;
 use tidegate_cluster::{Error, Job, Limit};
-use tidegate_model::queues::{PushFormat, QueueDefinition, SigningKey};
+use tidegate_model::queues::{PushFormat, PushHeaders, QueueDefinition, SigningKey};
 use tidegate_types::Timestamp;
 use uuid::Uuid;
 
@@ -19,10 +19,45 @@ use crate::response::counted_body::counted;
 const ID: HeaderName = HeaderName::from_static("webhook-id");
 const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
 const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
+/// The headers that control the connection or describe the body's framing. A queue cannot set them.
+const RESERVED_HEADERS: &str = "connection content-encoding content-length expect host keep-alive proxy-connection te trailer transfer-encoding upgrade";
+const CUSTOM_HEADERS_MAX: usize = 16;
+const CUSTOM_HEADER_BYTES_MAX: usize = 8_192;
 
 /// Formats a key as the Standard Webhooks libraries expect it. The JavaScript library needs the base64 padding.
 pub fn secret_text(key: &SigningKey) -> String {
-    format!("whsec_{}", STANDARD.encode(key.bytes))
+    format!("whsec_{}", STANDARD.encode(&key.bytes))
+}
+
+/// Parses a secret that another system has generated; `None` unless it is `whsec_` and 24 to 64 bytes in base64.
+pub fn read_secret(text: &str) -> Option<SigningKey> {
+    let bytes = STANDARD_NO_PAD.decode(text.strip_prefix("whsec_")?.trim_end_matches('=')).ok()?;
+    (24..=64).contains(&bytes.len()).then_some(SigningKey { bytes, ends_at: None })
+}
+
+/// Converts the custom headers of a queue's pushes.
+///
+/// # Errors
+/// A message that says why the headers are not allowed. It never contains a header's value.
+pub fn custom_headers(PushHeaders(headers): &PushHeaders) -> Result<HeaderMap, String> {
+    let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if headers.len() > CUSTOM_HEADERS_MAX || bytes > CUSTOM_HEADER_BYTES_MAX {
+        return Err(format!(
+            "there can be at most {CUSTOM_HEADERS_MAX} headers, with {CUSTOM_HEADER_BYTES_MAX} bytes in all"
+        ));
+    }
+
+    let convert = |(name, value): (&String, &String)| {
+        let name = HeaderName::try_from(name).map_err(|_| "a header's name is empty or has an invalid character")?;
+        if [ID, TIMESTAMP, SIGNATURE].contains(&name) || RESERVED_HEADERS.split(' ').any(|reserved| name == reserved) {
+            return Err(format!("the header {name} is reserved"));
+        }
+        let mut value =
+            HeaderValue::try_from(value).map_err(|_| format!("the value of {name} has a control character"))?;
+        value.set_sensitive(true);
+        Ok((name, value))
+    };
+    headers.iter().map(convert).collect()
 }
 
 /// A webhook request for a queue's endpoint, before it is signed.

@@ -5,15 +5,18 @@
 //! |---|---|
 //! | [`pusher`] | the worker |
 //! | [`endpoint`], [`connections`] | its connections, and their limit |
+//! | [`status`], [`attempts`] | its reports to the coordinator; the topic with its requests |
 //! | [`message`] | the body and the signature of a request |
 //! | [`flow`], [`address`] | rules without I/O: the effect of each response, and the allowed addresses |
 
 mod address;
+mod attempts;
 mod connections;
 mod endpoint;
 mod flow;
 mod message;
 mod pusher;
+mod status;
 
 use std::time::Duration;
 
@@ -28,7 +31,7 @@ use self::address::Denied;
 pub use self::endpoint::origin_of;
 use self::endpoint::{AddressGuard, Endpoint};
 use self::message::Message;
-pub use self::message::secret_text;
+pub use self::message::{custom_headers, read_secret, secret_text};
 use self::pusher::Pusher;
 use crate::error::ApiError;
 use crate::state::ApiState;

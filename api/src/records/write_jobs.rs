@@ -142,7 +142,7 @@ pub(crate) fn further_fields(object: &impl Serialize) -> Vec<u8> {
 
 /// The value of a delivered record as a body, and the headers that describe it.
 pub(crate) fn raw_value(job: &Job) -> (HeaderMap, Bytes) {
-    let QueueRecord { id, partition: at, record } = &job.record;
+    let QueueRecord { id, partition: at, record, .. } = &job.record;
     let record = record.get();
     let found = FoundRecord::from(&record);
 

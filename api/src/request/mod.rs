@@ -30,8 +30,8 @@ pub(crate) use path::{
     read_transactional_id, require_partition,
 };
 pub use path::{
-    GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, QueuePath, ReassignmentPath, RecordPath,
-    TokenPath, TopicPath, TransactionPath, UserPath, is_producer_name, partition_of,
+    GroupMemberPath, GroupPath, JobPath, NodePath, PartitionPath, ProducerPath, QueuePath, ReassignmentPath,
+    RecordPath, TokenPath, TopicPath, TransactionPath, UserPath, is_producer_name, partition_of,
 };
 pub(crate) use query::parse as parse_query;
 pub use query::{NoParameters, Query, require_range};

@@ -7,7 +7,7 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use tidegate_cluster::{Error, Gateway, GroupCursor, InvalidCursor, Topic};
+use tidegate_cluster::{Error, Gateway, GroupCursor, InvalidCursor, JobHandle, Topic};
 use tidegate_model::security::TokenId;
 use tidegate_types::limits::PRODUCER_NAME_BYTES_MAX;
 use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, TopicName, TransactionId, TransactionalId};
@@ -104,6 +104,24 @@ impl<S: Send + Sync> FromRequestParts<S> for QueuePath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         Ok(Self { queue: read_queue_name(param(&path_params(parts, state).await?, "queue"))? })
+    }
+}
+
+/// The URL path parameter `{job}`.
+#[derive(Debug, Clone, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct JobPath {
+    /// The job's `id`, or its position in the form `topic-partition@offset`.
+    #[param(value_type = String, min_length = 1, max_length = 300, example = "orders-0@17")]
+    pub job: JobHandle,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for JobPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let job = param(&path_params(parts, state).await?, "job").parse();
+        Ok(Self { job: job.map_err(|detail: &str| ApiError::new(ErrorCode::RecordNotFound, detail))? })
     }
 }
 
@@ -373,7 +391,7 @@ fn not_found(rejection: &str) -> ErrorCode {
     match rejection.split('`').nth(1) {
         Some("topic") => ErrorCode::TopicNotFound,
         Some("partition") => ErrorCode::PartitionNotFound,
-        Some("offset") => ErrorCode::RecordNotFound,
+        Some("offset" | "job") => ErrorCode::RecordNotFound,
         Some("node_id") => ErrorCode::NodeNotFound,
         _ => ErrorCode::RouteNotFound,
     }

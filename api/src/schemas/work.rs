@@ -319,4 +319,7 @@ pub struct QueuedRecord {
     /// record.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     dead_letter_offset: Option<u64>,
+    /// When peeking at dead letters: when the record was dead-lettered, in ms since 1970-01-01 UTC.
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    dead_at: Option<i64>,
 }

@@ -14,7 +14,6 @@ use crate::transport::call::{Call, PAGE_ITEMS};
 
 /// The limit on the total size of the keys, values and headers that one peek returns.
 const PEEK_BYTES: usize = 4 << 20;
-const PEEK_RECORDS_MAX: usize = 1_000;
 
 /// Selects the records that a peek returns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,8 +25,26 @@ pub struct Peek {
     pub key: Option<String>,
     /// When peeking at dead letters, the offset in the dead-letter topic at which to start.
     pub offset: Option<u64>,
-    /// The maximum number of records; 100 by default.
+    /// When peeking at dead letters, lists them from the newest to the oldest.
+    pub newest_first: bool,
+    /// When peeking at dead letters, returns only those whose key, value or a header value contains this text.
+    pub search: Option<String>,
+    /// The maximum number of records; 100 by default, and at most [`Peek::RECORDS_MAX`].
     pub max_records: Option<usize>,
+}
+
+impl Peek {
+    /// The largest `max_records` that the server accepts.
+    pub const RECORDS_MAX: usize = 1_000;
+}
+
+/// The records that one peek returns.
+#[derive(Debug, Clone)]
+pub struct PeekPage {
+    pub records: Vec<PeekedRecord>,
+    /// For dead letters, the `offset` of the next page; `None` on the last page. A page of a search can be empty
+    /// although there is a next page.
+    pub next_offset: Option<u64>,
 }
 
 /// A record that is still in a queue, or a dead letter, as returned by `Client::peek_queue`.
@@ -52,6 +69,8 @@ pub struct PeekedRecord {
     pub due_at: Option<i64>,
     /// A dead letter's offset in the dead-letter topic.
     pub dead_letter_offset: Option<u64>,
+    /// When a dead letter was written to the dead-letter topic, in ms since 1970.
+    pub dead_at: Option<i64>,
     /// The record and its delivery state, as the raw JSON that the server returned.
     pub json: Box<RawValue>,
 }
@@ -108,7 +127,7 @@ impl Client {
     /// Fails with `queue-differs`, `name-in-use`, `topic-not-found`, `validation-failed`. The common request errors
     /// also apply.
     pub async fn ensure_queue(&self, name: &str, settings: &QueueSettings) -> Result<(Queue, bool), Error> {
-        let response = self.send(&Call::new(Method::PUT, ["queues", name]).json(settings)?).await?;
+        let response = self.send(&Call::new(Method::PUT, ["queues", name]).json(&settings.to_request())?).await?;
         Ok((response.json()?, response.status == 201))
     }
 
@@ -117,7 +136,7 @@ impl Client {
     /// # Errors
     /// Fails with `queue-not-found`, `validation-failed`. The common request errors also apply.
     pub async fn alter_queue(&self, name: &str, change: &QueueSettings) -> Result<Queue, Error> {
-        self.send(&Call::new(Method::PATCH, ["queues", name]).json(change)?).await?.json()
+        self.send(&Call::new(Method::PATCH, ["queues", name]).json(&change.to_request())?).await?.json()
     }
 
     /// Lists the queues with their statistics.
@@ -152,8 +171,8 @@ impl Client {
         self.send(&Call::new(Method::DELETE, ["queues", name, "push"])).await.map(drop)
     }
 
-    /// Generates and returns a new signing secret for a queue's pushes. For the next 24 hours, pushes are also signed
-    /// with the previous secret.
+    /// Generates and returns a new signing secret for a queue's pushes. Each replaced secret also signs the pushes for
+    /// another 24 hours.
     ///
     /// # Errors
     /// Same as [`Client::alter_queue`].
@@ -179,7 +198,7 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::alter_queue`].
-    pub async fn peek_queue(&self, name: &str, peek: &Peek) -> Result<Vec<PeekedRecord>, Error> {
+    pub async fn peek_queue(&self, name: &str, peek: &Peek) -> Result<PeekPage, Error> {
         #[derive(Deserialize)]
         struct Fields {
             id: String,
@@ -189,19 +208,43 @@ impl Client {
             worker: Option<String>,
             due_at: Option<i64>,
             dead_letter_offset: Option<u64>,
+            dead_at: Option<i64>,
+        }
+
+        #[derive(Deserialize)]
+        struct Next {
+            next_offset: Option<u64>,
         }
 
         let call = Call::new(Method::GET, ["queues", name, "records"])
             .query_if("state", peek.state.as_ref())
             .query_if("key", peek.key.as_ref())
             .query_if("offset", peek.offset)
+            .query_if("newest_first", peek.newest_first.then_some(true))
+            .query_if("search", peek.search.as_ref())
             .query_if("max_records", peek.max_records)
-            .bounded(records_limit(PEEK_RECORDS_MAX, PEEK_BYTES));
-        read_records(&self.send(&call).await?, |topic, record, fields, json| {
-            let Fields { id, state, failures, error, worker, due_at, dead_letter_offset } = fields;
+            .bounded(records_limit(Peek::RECORDS_MAX, PEEK_BYTES));
+        let response = self.send(&call).await?;
+
+        let records = read_records(&response, |topic, record, fields, json| {
+            let Fields { id, state, failures, error, worker, due_at, dead_letter_offset, dead_at } = fields;
             let json = json.to_owned();
-            PeekedRecord { topic, record, id, state, failures, error, worker, due_at, dead_letter_offset, json }
-        })
+            PeekedRecord {
+                topic,
+                record,
+                id,
+                state,
+                failures,
+                error,
+                worker,
+                due_at,
+                dead_letter_offset,
+                dead_at,
+                json,
+            }
+        })?;
+        let Next { next_offset } = response.json()?;
+        Ok(PeekPage { records, next_offset })
     }
 
     /// Redrives dead letters, that is, sends them back to the queue for delivery. Returns how many were redriven, not

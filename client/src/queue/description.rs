@@ -1,6 +1,10 @@
 //! Types for a queue's settings and statistics.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+
+use crate::auth::secret::Secret;
 
 /// A queue's settings. A field that is `None` takes its default when a queue is created, and is left unchanged when a
 /// queue is altered.
@@ -15,7 +19,8 @@ pub struct QueueSettings {
     /// Starts at the first record at or after this timestamp, in ms since 1970. An alternative to `from`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_timestamp: Option<i64>,
-    /// The queue delivers only records for which this CEL expression is true. Cannot be changed later.
+    /// The queue delivers only records for which this CEL expression is true. A change applies to the records that the
+    /// queue has not read yet, and an empty string removes the filter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
     /// The delivery order: `none` (no guarantee), `key` (the records of each key one after another) or `priority`
@@ -40,9 +45,14 @@ pub struct QueueSettings {
     /// Whether delivery is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
-    /// The endpoint to which the queue pushes records. Setting it replaces all previous push settings.
+    /// The endpoint to which the queue pushes records. Setting it replaces all previous push settings, except as
+    /// described for [`Push::headers`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
+    /// An existing secret with which to sign pushes, instead of a generated one: `whsec_` followed by 24 to 64 bytes in
+    /// base64. The server never returns it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing_secret: Option<Secret>,
     /// The user with whose permissions the queue writes dead letters and pushes records to its webhook. Naming a user
     /// other than the caller requires the `alter` permission on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -53,6 +63,12 @@ impl QueueSettings {
     /// Returns the default settings for a queue that reads `topics`.
     pub fn reading(topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { topics: Some(topics.into_iter().map(Into::into).collect()), ..Self::default() }
+    }
+
+    /// Returns the settings without the fields that only responses have.
+    pub(super) fn to_request(&self) -> Self {
+        let push = self.push.clone().map(|push| Push { header_names: None, ..push });
+        Self { push, ..self.clone() }
     }
 }
 
@@ -87,6 +103,19 @@ pub struct Push {
     /// The body format: `json`, or `raw` to send a single record's value as the body.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
+    /// Headers to add to each request. The server never returns them. With `None`, a queue keeps its current headers,
+    /// unless the URL changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headers: Option<BTreeMap<String, Secret>>,
+    /// The names of the queue's current headers, in lower case. This field is ignored in a request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub header_names: Option<Vec<String>>,
+    /// The queue is paused once the endpoint has accepted no record for this long; -1 for never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disable_after_ms: Option<i64>,
+    /// The topic that receives one record for each request. An empty name means no topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempts_topic: Option<String>,
 }
 
 /// A queue with its settings and statistics.
@@ -163,6 +192,9 @@ pub struct QueueTotals {
     pub lost: u64,
     /// The number of unacknowledged records that the queue skipped because a seek moved the queue to another position.
     pub skipped: u64,
+    /// Records that were cancelled.
+    #[serde(default)]
+    pub cancelled: u64,
 }
 
 /// A problem that keeps a queue from reading, pushing or dead-lettering records.
@@ -197,8 +229,11 @@ pub struct LongKey {
 /// The state of a queue's push delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushStatus {
-    /// Whether the circuit breaker is open, so that the endpoint receives only probe requests.
+    /// Whether the circuit breaker is open, so that the queue sends at most one retry per second.
     pub breaker_open: bool,
+    /// Since when the endpoint has accepted no record, in ms since 1970. Set after a minute of failures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_since: Option<i64>,
     /// The current limit on concurrent requests to the push endpoint.
     pub window: u32,
     /// The results of the most recent push requests, newest first.

@@ -14,14 +14,16 @@
 
 mod admin;
 mod description;
+mod jobs;
 mod snapshot;
 mod work;
 mod worker;
 
-pub use self::admin::{DeadLetters, OffsetRange, Peek, PeekedRecord, QueuePosition, QueueSeek};
+pub use self::admin::{DeadLetters, OffsetRange, Peek, PeekPage, PeekedRecord, QueuePosition, QueueSeek};
 pub use self::description::{
     Backoff, LongKey, Push, PushAttempt, PushStatus, Queue, QueueSettings, QueueStatus, QueueTotals, Stall,
 };
+pub use self::jobs::{JobChange, JobStatus};
 pub use self::snapshot::{QueueSnapshot, SnapshotSource};
 pub use self::work::{AckType, Job, Outcome, Receive, Received};
 pub use self::worker::QueueWorker;

@@ -1,13 +1,14 @@
-//! Keeps the last hour of throughput samples for the cluster, its topics and its consumer groups in memory.
+//! Keeps the last hour of throughput samples for the cluster, its topics, consumer groups and queues in memory.
 //!
 //! Each node measures its own traffic and adds the measurements of the other nodes, so all nodes report the same
 //! statistics.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tidegate_model::metadata::queue::QueueId;
 use tidegate_types::time::Moment;
 use tidegate_types::{GroupId, NodeId, Offset, Timestamp, TopicId};
 
@@ -17,8 +18,8 @@ const SAMPLES_MAX: usize = 720;
 /// The number of recent samples that are averaged to get the current rates.
 const RECENT: usize = 6;
 /// The maximum number of topics kept in a throughput sample once it is no longer among the `RECENT` newest samples. The
-/// same limit applies to groups and to topic-group pairs. The entries with the largest values are kept. This limits the
-/// history to about 80 MiB.
+/// same limit applies to groups, to topic-group pairs and to queues. The entries with the largest values are kept. This
+/// limits the history to about 100 MiB.
 const ENTRIES_MAX: usize = 1_000;
 /// Rates are capped at this value, so that adding other nodes' rates cannot overflow to infinity.
 const RATE_MAX: f32 = 1e15;
@@ -43,6 +44,31 @@ pub struct GroupPace {
     /// How fast the group's partitions grow, in offsets per second.
     pub written: f32,
 }
+
+/// A queue's backlog, and the rates at which it finishes records.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct QueuePace {
+    /// The number of records that are ready for delivery or have not been read yet.
+    pub ready: u64,
+    /// The number of records that are blocked by an earlier record with the same key.
+    pub blocked: u64,
+    /// Records acknowledged per second.
+    pub acknowledged: f32,
+    /// Records dead-lettered per second.
+    pub dead_lettered: f32,
+}
+
+/// A queue's backlog, and its totals since it was created.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct QueueReading {
+    pub(crate) ready: u64,
+    pub(crate) blocked: u64,
+    pub(crate) acknowledged: u64,
+    pub(crate) dead_lettered: u64,
+}
+
+/// The reading of each queue; `None` if its coordinator did not respond.
+pub(crate) type QueueReadings = BTreeMap<QueueId, Option<QueueReading>>;
 
 /// A group's offsets and lag, summed over its partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -115,7 +141,7 @@ impl Counters {
     }
 }
 
-/// One cluster-wide measurement: the nodes' throughput and the consumer groups' offsets.
+/// One cluster-wide measurement: the nodes' throughput, the consumer groups' offsets and the queues' counts.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) at: Moment,
@@ -125,6 +151,9 @@ pub(crate) struct Reading {
     /// Whether every group coordinator responded.
     pub(crate) has_all_groups: bool,
     pub(crate) readers: Arc<Readers>,
+    pub(crate) queues: QueueReadings,
+    /// The topics that do not count towards the cluster's throughput.
+    pub(crate) internal_topics: BTreeSet<TopicId>,
 }
 
 /// A compact map, stored as a vector sorted by key, that omits zero values.
@@ -159,11 +188,13 @@ impl<K: Ord, V: Copy + Default + PartialEq> Sparse<K, V> {
 #[derive(Debug)]
 struct Sample {
     at: Timestamp,
+    /// The sum over all topics except internal ones.
     total: Rates,
     topics: Sparse<TopicId, Rates>,
     groups: Sparse<GroupId, GroupPace>,
     /// The lag and rates of each group in each of its topics.
     readers: Sparse<(TopicId, GroupId), GroupPace>,
+    queues: Sparse<QueueId, QueuePace>,
 }
 
 impl Sample {
@@ -213,6 +244,7 @@ impl RateHistory {
             let size = |pace: &GroupPace| pace.lag as f64 + f64::from(pace.read);
             aged.groups.keep_largest(size);
             aged.readers.keep_largest(size);
+            aged.queues.keep_largest(|pace| pace.ready as f64 + pace.blocked as f64 + f64::from(pace.acknowledged));
         }
     }
 
@@ -235,6 +267,11 @@ impl RateHistory {
     /// The history of a group's lag and rates. Samples in which they are unknown are omitted.
     pub(crate) fn paces(&self, group: &GroupView) -> Vec<(Timestamp, GroupPace)> {
         self.samples.iter().filter_map(|it| Some((it.at, it.pace(group)?))).collect()
+    }
+
+    /// The history of a queue's backlog and rates. Samples in which they are unknown are omitted.
+    pub(crate) fn queue_paces(&self, queue: QueueId) -> Vec<(Timestamp, QueuePace)> {
+        self.samples.iter().filter_map(|it| Some((it.at, it.queues.get(&queue)?))).collect()
     }
 
     /// A group's mean rates over the last 30 s, with its current lag.
@@ -288,15 +325,24 @@ fn sample(before: &Reading, now: &Reading) -> Sample {
             .iter()
             .map(move |(id, sums)| ((*topic, id.clone()), pace(earlier.and_then(|groups| groups.get(id)), sums)))
     });
+    let queues = now.queues.iter().filter_map(|(id, counts)| {
+        let counts = (*counts)?;
+        let earlier = before.queues.get(id).copied().flatten().unwrap_or(counts);
+        let acknowledged = rate(earlier.acknowledged.into(), counts.acknowledged.into());
+        let dead_lettered = rate(earlier.dead_lettered.into(), counts.dead_lettered.into());
+        Some((*id, QueuePace { ready: counts.ready, blocked: counts.blocked, acknowledged, dead_lettered }))
+    });
 
     let topics = Sparse::new(topics.into_iter(), true);
-    let total = topics.entries.iter().fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates, 1.0));
+    let counted = topics.entries.iter().filter(|(id, _)| !now.internal_topics.contains(id));
+    let total = counted.fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates, 1.0));
     Sample {
         at: now.at.wall,
         total,
         topics,
         groups: Sparse::new(groups, now.has_all_groups),
         readers: Sparse::new(readers, now.has_all_groups),
+        queues: Sparse::new(queues, now.queues.values().all(Option::is_some)),
     }
 }
 
@@ -319,7 +365,41 @@ mod tests {
     fn reading(round: u32, topics: u64) -> Reading {
         let now = counters(round, topics);
         let nodes = [(NodeId::new(1), now.since(&counters(round.saturating_sub(1), topics)))].into();
-        Reading { at: now.at, nodes, groups: BTreeMap::new(), has_all_groups: true, readers: Arc::default() }
+        Reading {
+            at: now.at,
+            nodes,
+            groups: BTreeMap::new(),
+            has_all_groups: true,
+            readers: Arc::default(),
+            queues: BTreeMap::new(),
+            internal_topics: BTreeSet::new(),
+        }
+    }
+
+    /// An internal topic has its own rates, but does not count towards those of the cluster.
+    #[test]
+    fn the_total_omits_internal_topics() {
+        let mut history = RateHistory::default();
+        history.add(reading(0, 4));
+        history.add(Reading { internal_topics: [topic(2)].into(), ..reading(1, 4) });
+
+        let written = |rate| Rates { records_in: rate, bytes_in: rate, ..Rates::default() };
+        assert_eq!(history.current_rates(None), written(4.0));
+        assert_eq!(history.current_rates(Some(topic(2))), written(2.0));
+    }
+
+    /// A queue's rates come from its totals. A coordinator that does not respond leaves a gap, and no peak after it.
+    #[test]
+    fn a_queue_has_a_history() {
+        let mut history = RateHistory::default();
+        for (round, total) in (0..).zip([Some(100), Some(150), None, Some(900)]) {
+            let counts = total.map(|it| QueueReading { ready: 7, blocked: 3, acknowledged: it, dead_lettered: it / 5 });
+            history.add(Reading { queues: [(QueueId(1), counts)].into(), ..reading(round, 0) });
+        }
+
+        let pace = |acknowledged, dead_lettered| QueuePace { ready: 7, blocked: 3, acknowledged, dead_lettered };
+        let expected = [(Timestamp::from_millis(1), pace(10.0, 2.0)), (Timestamp::from_millis(3), pace(0.0, 0.0))];
+        assert_eq!(history.queue_paces(QueueId(1)), expected);
     }
 
     /// The rates of all nodes add up. An impossible rate of one node hides none of the others.

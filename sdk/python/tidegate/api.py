@@ -50,6 +50,12 @@ OPERATIONS = {
     "deleteQueue": Operation('DELETE', '/v1/queues/{queue}', 'always', False, None),
     "alterQueue": Operation('PATCH', '/v1/queues/{queue}', 'always', True, 'application/json'),
     "discardDeadLetters": Operation('POST', '/v1/queues/{queue}/discard', 'always', True, 'application/json'),
+    "deadLetterFailedJobs": Operation('POST', '/v1/queues/{queue}/failed/dead-letter', 'always', True, None),
+    "retryFailedJobs": Operation('POST', '/v1/queues/{queue}/failed/retry', 'always', True, None),
+    "getJob": Operation('GET', '/v1/queues/{queue}/jobs/{job}', 'always', True, None),
+    "cancelJob": Operation('POST', '/v1/queues/{queue}/jobs/{job}/cancel', 'always', True, None),
+    "resendJob": Operation('POST', '/v1/queues/{queue}/jobs/{job}/resend', 'never', True, None),
+    "retryJob": Operation('POST', '/v1/queues/{queue}/jobs/{job}/retry', 'always', True, None),
     "receiveValue": Operation('POST', '/v1/queues/{queue}/next', 'key', False, None),
     "getQueuePositions": Operation('GET', '/v1/queues/{queue}/positions', 'always', True, None),
     "deletePush": Operation('DELETE', '/v1/queues/{queue}/push', 'always', False, None),
@@ -95,6 +101,7 @@ OPERATIONS = {
     "getClusterStats": Operation('GET', '/v1/stats/cluster', 'always', True, None),
     "listGroupStats": Operation('GET', '/v1/stats/groups', 'always', True, None),
     "getGroupStats": Operation('GET', '/v1/stats/groups/{group}', 'always', True, None),
+    "getQueueStats": Operation('GET', '/v1/stats/queues/{queue}', 'always', True, None),
     "listTopicStats": Operation('GET', '/v1/stats/topics', 'always', True, None),
     "getTopicStats": Operation('GET', '/v1/stats/topics/{topic}', 'always', True, None),
     "listTopics": Operation('GET', '/v1/topics', 'always', True, None),
@@ -352,6 +359,36 @@ class Api:
         result: types.DeadLettersChosen = self._send(Call(OPERATIONS["discardDeadLetters"], path={"queue": queue}, body=body))
         return result
 
+    def dead_letter_failed_jobs(self, queue: str) -> types.FailedJobsChanged:
+        """Dead-letter all failed jobs."""
+        result: types.FailedJobsChanged = self._send(Call(OPERATIONS["deadLetterFailedJobs"], path={"queue": queue}))
+        return result
+
+    def retry_failed_jobs(self, queue: str) -> types.FailedJobsChanged:
+        """Retry all failed jobs."""
+        result: types.FailedJobsChanged = self._send(Call(OPERATIONS["retryFailedJobs"], path={"queue": queue}))
+        return result
+
+    def get_job(self, queue: str, job: str) -> types.JobStatus:
+        """Look up a job."""
+        result: types.JobStatus = self._send(Call(OPERATIONS["getJob"], path={"queue": queue, "job": job}))
+        return result
+
+    def cancel_job(self, queue: str, job: str) -> types.JobChange:
+        """Cancel a job."""
+        result: types.JobChange = self._send(Call(OPERATIONS["cancelJob"], path={"queue": queue, "job": job}))
+        return result
+
+    def resend_job(self, queue: str, job: str) -> types.JobChange:
+        """Resend a job."""
+        result: types.JobChange = self._send(Call(OPERATIONS["resendJob"], path={"queue": queue, "job": job}))
+        return result
+
+    def retry_job(self, queue: str, job: str) -> types.JobChange:
+        """Make a job due now."""
+        result: types.JobChange = self._send(Call(OPERATIONS["retryJob"], path={"queue": queue, "job": job}))
+        return result
+
     def receive_value(self, queue: str, *, max_wait_ms: int | None = None, lease_ms: int | None = None, worker: str | None = None, idempotency_key: str | None = None) -> bytes | None:
         """Receive one value."""
         result: bytes | None = self._send(Call(OPERATIONS["receiveValue"], path={"queue": queue}, query={"max_wait_ms": max_wait_ms, "lease_ms": lease_ms, "worker": worker}, header={"Idempotency-Key": idempotency_key}))
@@ -387,9 +424,9 @@ class Api:
         result: types.ReceivedRecords = self._send(Call(OPERATIONS["receiveRecords"], path={"queue": queue}, header={"Idempotency-Key": idempotency_key}, body=body))
         return result
 
-    def peek_queue(self, queue: str, *, state: str | None = None, key: str | None = None, offset: int | None = None, max_records: int | None = None, encoding: str | None = None) -> types.PeekedRecords:
+    def peek_queue(self, queue: str, *, state: str | None = None, key: str | None = None, offset: int | None = None, newest_first: bool | None = None, search: str | None = None, max_records: int | None = None, encoding: str | None = None) -> types.PeekedRecords:
         """Peek at records."""
-        result: types.PeekedRecords = self._send(Call(OPERATIONS["peekQueue"], path={"queue": queue}, query={"state": state, "key": key, "offset": offset, "max_records": max_records, "encoding": encoding}))
+        result: types.PeekedRecords = self._send(Call(OPERATIONS["peekQueue"], path={"queue": queue}, query={"state": state, "key": key, "offset": offset, "newest_first": newest_first, "search": search, "max_records": max_records, "encoding": encoding}))
         return result
 
     def redrive_dead_letters(self, queue: str, body: types.DeadLetterRequest) -> types.DeadLettersChosen:
@@ -575,6 +612,11 @@ class Api:
     def get_group_stats(self, group: str) -> types.GroupHistory:
         """Get a group's lag history."""
         result: types.GroupHistory = self._send(Call(OPERATIONS["getGroupStats"], path={"group": group}))
+        return result
+
+    def get_queue_stats(self, queue: str) -> types.QueueHistory:
+        """Get a queue's backlog history."""
+        result: types.QueueHistory = self._send(Call(OPERATIONS["getQueueStats"], path={"queue": queue}))
         return result
 
     def list_topic_stats(self, *, contains: str | None = None, internal: bool | None = None, sort: Literal["name", "partitions", "records", "size", "rate", "lag"] | None = None, reverse: bool | None = None, skip: int | None = None, limit: int | None = None) -> types.TopicStatsPage:
@@ -964,6 +1006,36 @@ class AsyncApi:
         result: types.DeadLettersChosen = await self._send(Call(OPERATIONS["discardDeadLetters"], path={"queue": queue}, body=body))
         return result
 
+    async def dead_letter_failed_jobs(self, queue: str) -> types.FailedJobsChanged:
+        """Dead-letter all failed jobs."""
+        result: types.FailedJobsChanged = await self._send(Call(OPERATIONS["deadLetterFailedJobs"], path={"queue": queue}))
+        return result
+
+    async def retry_failed_jobs(self, queue: str) -> types.FailedJobsChanged:
+        """Retry all failed jobs."""
+        result: types.FailedJobsChanged = await self._send(Call(OPERATIONS["retryFailedJobs"], path={"queue": queue}))
+        return result
+
+    async def get_job(self, queue: str, job: str) -> types.JobStatus:
+        """Look up a job."""
+        result: types.JobStatus = await self._send(Call(OPERATIONS["getJob"], path={"queue": queue, "job": job}))
+        return result
+
+    async def cancel_job(self, queue: str, job: str) -> types.JobChange:
+        """Cancel a job."""
+        result: types.JobChange = await self._send(Call(OPERATIONS["cancelJob"], path={"queue": queue, "job": job}))
+        return result
+
+    async def resend_job(self, queue: str, job: str) -> types.JobChange:
+        """Resend a job."""
+        result: types.JobChange = await self._send(Call(OPERATIONS["resendJob"], path={"queue": queue, "job": job}))
+        return result
+
+    async def retry_job(self, queue: str, job: str) -> types.JobChange:
+        """Make a job due now."""
+        result: types.JobChange = await self._send(Call(OPERATIONS["retryJob"], path={"queue": queue, "job": job}))
+        return result
+
     async def receive_value(self, queue: str, *, max_wait_ms: int | None = None, lease_ms: int | None = None, worker: str | None = None, idempotency_key: str | None = None) -> bytes | None:
         """Receive one value."""
         result: bytes | None = await self._send(Call(OPERATIONS["receiveValue"], path={"queue": queue}, query={"max_wait_ms": max_wait_ms, "lease_ms": lease_ms, "worker": worker}, header={"Idempotency-Key": idempotency_key}))
@@ -999,9 +1071,9 @@ class AsyncApi:
         result: types.ReceivedRecords = await self._send(Call(OPERATIONS["receiveRecords"], path={"queue": queue}, header={"Idempotency-Key": idempotency_key}, body=body))
         return result
 
-    async def peek_queue(self, queue: str, *, state: str | None = None, key: str | None = None, offset: int | None = None, max_records: int | None = None, encoding: str | None = None) -> types.PeekedRecords:
+    async def peek_queue(self, queue: str, *, state: str | None = None, key: str | None = None, offset: int | None = None, newest_first: bool | None = None, search: str | None = None, max_records: int | None = None, encoding: str | None = None) -> types.PeekedRecords:
         """Peek at records."""
-        result: types.PeekedRecords = await self._send(Call(OPERATIONS["peekQueue"], path={"queue": queue}, query={"state": state, "key": key, "offset": offset, "max_records": max_records, "encoding": encoding}))
+        result: types.PeekedRecords = await self._send(Call(OPERATIONS["peekQueue"], path={"queue": queue}, query={"state": state, "key": key, "offset": offset, "newest_first": newest_first, "search": search, "max_records": max_records, "encoding": encoding}))
         return result
 
     async def redrive_dead_letters(self, queue: str, body: types.DeadLetterRequest) -> types.DeadLettersChosen:
@@ -1187,6 +1259,11 @@ class AsyncApi:
     async def get_group_stats(self, group: str) -> types.GroupHistory:
         """Get a group's lag history."""
         result: types.GroupHistory = await self._send(Call(OPERATIONS["getGroupStats"], path={"group": group}))
+        return result
+
+    async def get_queue_stats(self, queue: str) -> types.QueueHistory:
+        """Get a queue's backlog history."""
+        result: types.QueueHistory = await self._send(Call(OPERATIONS["getQueueStats"], path={"queue": queue}))
         return result
 
     async def list_topic_stats(self, *, contains: str | None = None, internal: bool | None = None, sort: Literal["name", "partitions", "records", "size", "rate", "lag"] | None = None, reverse: bool | None = None, skip: int | None = None, limit: int | None = None) -> types.TopicStatsPage:

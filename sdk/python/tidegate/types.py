@@ -351,6 +351,12 @@ class ExtendItem(TypedDict):
     receipt: str
 
 
+class FailedJobsChanged(TypedDict):
+    """The result of a request that ends the backoff of all failed jobs."""
+
+    count: int
+
+
 class FailedLoginsItem(TypedDict):
     """The failed logins from one address."""
 
@@ -645,6 +651,28 @@ class ImportQueueSource(TypedDict):
     topic: str
 
 
+class JobChange(TypedDict):
+    """The result of a request that cancels, retries or resends a job."""
+
+    before: "JobStatus"
+    changed: bool
+
+
+class JobStatus(TypedDict):
+    """The delivery state of one record in a queue."""
+
+    dead_letter_offset: NotRequired[int]
+    due_at: NotRequired[int]
+    error: NotRequired[str]
+    failures: NotRequired[int]
+    id: NotRequired[str]
+    offset: int
+    partition: int
+    state: str
+    topic: str
+    worker: NotRequired[str]
+
+
 class JoinGroup(TypedDict):
     """A request to join a consumer group, with the member's subscription and settings."""
 
@@ -889,6 +917,7 @@ class PausedPartition(TypedDict):
 class PeekedRecords(TypedDict):
     """The response to a peek, which shows a queue's records without leasing them."""
 
+    next_offset: NotRequired[int]
     records: list["QueuedRecord"]
 
 
@@ -1090,10 +1119,13 @@ ProposedMove = TypedDict("ProposedMove", {
 
 class PushRequest(TypedDict):
     """An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the
-    whole object. Setting it requires `alter_configs` on the queue."""
+    whole object, except as described for `headers`. Setting it requires `alter_configs` on the queue."""
 
+    attempts_topic: NotRequired[str]
     concurrency: NotRequired[int]
+    disable_after_ms: NotRequired[int]
     format: NotRequired[str]
+    headers: NotRequired[dict[str, str]]
     max_records: NotRequired[int]
     timeout_ms: NotRequired[int]
     url: str
@@ -1146,6 +1178,13 @@ class QueueDetail(TypedDict):
     topics: list[str]
 
 
+class QueueHistory(TypedDict):
+    """The backlog and the rates of a queue in the last hour, or since the node's start."""
+
+    interval_ms: int
+    samples: list["QueueSample"]
+
+
 class QueueKey(TypedDict):
     """A record key with a backlog in the queue, and the delivery state of the first record in that backlog."""
 
@@ -1189,20 +1228,34 @@ class QueuePositions(TypedDict):
 class QueuePush(TypedDict):
     """The webhook endpoint to which a queue pushes its records."""
 
+    attempts_topic: str
     concurrency: int
+    disable_after_ms: int
     format: str
+    header_names: list[str]
     max_records: int
     timeout_ms: int
     url: str
 
 
 class QueuePushStatus(TypedDict):
-    """The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is
-    changed or its coordinator moves."""
+    """The status of a queue's webhook deliveries, which only `getQueue` returns. Except for `failing_since`, the status
+    is reset when the queue is changed or its coordinator moves."""
 
     attempts: list["PushResult"]
     breaker_open: bool
+    failing_since: NotRequired[int]
     window: int
+
+
+class QueueSample(TypedDict):
+    """A queue's backlog at one time, and its rates since the previous sample."""
+
+    acknowledged: float
+    blocked: int
+    dead_lettered: float
+    ready: int
+    timestamp: int
 
 
 class QueueSeekPosition(TypedDict):
@@ -1234,6 +1287,7 @@ QueueSettingsRequest = TypedDict("QueueSettingsRequest", {
     "paused": NotRequired[bool],
     "push": NotRequired["PushRequest"],
     "runs_as": NotRequired[str],
+    "signing_secret": NotRequired[str],
     "topics": NotRequired[list[str]],
 })
 
@@ -1289,6 +1343,7 @@ class QueueTotals(TypedDict):
     """The number of records that the queue has finished since it was created, by outcome."""
 
     acknowledged: int
+    cancelled: int
     compacted: int
     dead: int
     expired: int
@@ -1302,6 +1357,7 @@ class QueuedRecord(TypedDict):
     the original record that failed."""
 
     base64: NotRequired[str]
+    dead_at: NotRequired[int]
     dead_letter_offset: NotRequired[int]
     delivery: NotRequired[int]
     due_at: NotRequired[int]

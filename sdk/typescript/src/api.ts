@@ -91,6 +91,18 @@ export interface Api {
   alterQueue(request: { path: { 'queue': string }; body: types.QueueSettingsRequest | string } & CallOptions): Promise<types.QueueDetail>;
   /** Discard dead letters. */
   discardDeadLetters(request: { path: { 'queue': string }; body: types.DeadLetterRequest | string } & CallOptions): Promise<types.DeadLettersChosen>;
+  /** Dead-letter all failed jobs. */
+  deadLetterFailedJobs(request: { path: { 'queue': string } } & CallOptions): Promise<types.FailedJobsChanged>;
+  /** Retry all failed jobs. */
+  retryFailedJobs(request: { path: { 'queue': string } } & CallOptions): Promise<types.FailedJobsChanged>;
+  /** Look up a job. */
+  getJob(request: { path: { 'queue': string; 'job': string } } & CallOptions): Promise<types.JobStatus>;
+  /** Cancel a job. */
+  cancelJob(request: { path: { 'queue': string; 'job': string } } & CallOptions): Promise<types.JobChange>;
+  /** Resend a job. */
+  resendJob(request: { path: { 'queue': string; 'job': string } } & CallOptions): Promise<types.JobChange>;
+  /** Make a job due now. */
+  retryJob(request: { path: { 'queue': string; 'job': string } } & CallOptions): Promise<types.JobChange>;
   /** Receive one value. */
   receiveValue(request: { path: { 'queue': string }; query?: { 'max_wait_ms'?: number; 'lease_ms'?: number; 'worker'?: string }; headers?: { 'Idempotency-Key'?: string } } & CallOptions): Promise<Uint8Array | undefined>;
   /** Get a queue's positions. */
@@ -106,7 +118,7 @@ export interface Api {
   /** Receive records. */
   receiveRecords(request: { path: { 'queue': string }; headers?: { 'Idempotency-Key'?: string }; body: types.ReceiveRecords | string } & CallOptions): Promise<types.ReceivedRecords>;
   /** Peek at records. */
-  peekQueue(request: { path: { 'queue': string }; query?: { 'state'?: string; 'key'?: string; 'offset'?: number; 'max_records'?: number; 'encoding'?: string } } & CallOptions): Promise<types.PeekedRecords>;
+  peekQueue(request: { path: { 'queue': string }; query?: { 'state'?: string; 'key'?: string; 'offset'?: number; 'newest_first'?: boolean; 'search'?: string; 'max_records'?: number; 'encoding'?: string } } & CallOptions): Promise<types.PeekedRecords>;
   /** Redrive dead letters. */
   redriveDeadLetters(request: { path: { 'queue': string }; body: types.DeadLetterRequest | string } & CallOptions): Promise<types.DeadLettersChosen>;
   /** Seek a queue. */
@@ -181,6 +193,8 @@ export interface Api {
   listGroupStats(request?: { query?: { 'contains'?: string; 'topic'?: string; 'sort'?: "name" | "members" | "lag"; 'reverse'?: boolean; 'skip'?: number; 'limit'?: number } } & CallOptions): Promise<types.GroupStatsPage>;
   /** Get a group's lag history. */
   getGroupStats(request: { path: { 'group': string } } & CallOptions): Promise<types.GroupHistory>;
+  /** Get a queue's backlog history. */
+  getQueueStats(request: { path: { 'queue': string } } & CallOptions): Promise<types.QueueHistory>;
   /** List topics with their statistics. */
   listTopicStats(request?: { query?: { 'contains'?: string; 'internal'?: boolean; 'sort'?: "name" | "partitions" | "records" | "size" | "rate" | "lag"; 'reverse'?: boolean; 'skip'?: number; 'limit'?: number } } & CallOptions): Promise<types.TopicStatsPage>;
   /** Get a topic's throughput. */
@@ -293,6 +307,12 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   deleteQueue: ["DELETE", "/v1/queues/{queue}", "always", false],
   alterQueue: ["PATCH", "/v1/queues/{queue}", "always", true],
   discardDeadLetters: ["POST", "/v1/queues/{queue}/discard", "always", true],
+  deadLetterFailedJobs: ["POST", "/v1/queues/{queue}/failed/dead-letter", "always", true],
+  retryFailedJobs: ["POST", "/v1/queues/{queue}/failed/retry", "always", true],
+  getJob: ["GET", "/v1/queues/{queue}/jobs/{job}", "always", true],
+  cancelJob: ["POST", "/v1/queues/{queue}/jobs/{job}/cancel", "always", true],
+  resendJob: ["POST", "/v1/queues/{queue}/jobs/{job}/resend", "never", true],
+  retryJob: ["POST", "/v1/queues/{queue}/jobs/{job}/retry", "always", true],
   receiveValue: ["POST", "/v1/queues/{queue}/next", "key", false],
   getQueuePositions: ["GET", "/v1/queues/{queue}/positions", "always", true],
   deletePush: ["DELETE", "/v1/queues/{queue}/push", "always", false],
@@ -338,6 +358,7 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   getClusterStats: ["GET", "/v1/stats/cluster", "always", true],
   listGroupStats: ["GET", "/v1/stats/groups", "always", true],
   getGroupStats: ["GET", "/v1/stats/groups/{group}", "always", true],
+  getQueueStats: ["GET", "/v1/stats/queues/{queue}", "always", true],
   listTopicStats: ["GET", "/v1/stats/topics", "always", true],
   getTopicStats: ["GET", "/v1/stats/topics/{topic}", "always", true],
   listTopics: ["GET", "/v1/topics", "always", true],

@@ -301,7 +301,7 @@ export type ClusterStats = {
   partition_count: number;
   /** The number of topics, including internal topics. */
   topic_count: number;
-  /** The total throughput of all topics. */
+  /** The total throughput of all topics except internal ones. */
   traffic: TrafficHistory;
 };
 
@@ -494,6 +494,12 @@ export type ExtendItem = {
   lease_ms?: number;
   /** The receipt that came with the queue record, which identifies this delivery. */
   receipt: string;
+};
+
+/** The result of a request that ends the backoff of all failed jobs. */
+export type FailedJobsChanged = {
+  /** The number of jobs that were waiting for a retry. */
+  count: number;
 };
 
 /** The failed logins from one address. */
@@ -965,6 +971,40 @@ export type ImportQueueSource = {
   topic: string;
 };
 
+/** The result of a request that cancels, retries or resends a job. */
+export type JobChange = {
+  before: JobStatus;
+  /** False if the request had no effect in the job's state. */
+  changed: boolean;
+};
+
+/** The delivery state of one record in a queue. */
+export type JobStatus = {
+  /** The offset of the job's copy in the dead-letter topic, if the job is dead or was redriven. */
+  dead_letter_offset?: number;
+  /** The end of the delay or backoff, in ms since 1970-01-01 UTC. */
+  due_at?: number;
+  /** The last error that a worker or the push endpoint reported. */
+  error?: string;
+  /** The number of failed deliveries. Absent if the job is unread, dead or finished. */
+  failures?: number;
+  /** The id that workers and push endpoints receive. Absent if the record has been deleted. */
+  id?: string;
+  /** The job's offset. */
+  offset: number;
+  /** The job's partition. */
+  partition: number;
+  /**
+   * One of `unread`, `ready`, `blocked`, `delayed`, `leased`, `dead_lettering`, `dead` and `finished`. A finished
+   * job was acknowledged, cancelled, discarded or skipped, or has expired; the queue does not remember which.
+   */
+  state: string;
+  /** The topic to which the job was written. */
+  topic: string;
+  /** The name of the worker that holds the lease. */
+  worker?: string;
+};
+
 /** A request to join a consumer group, with the member's subscription and settings. */
 export type JoinGroup = {
   /** How partitions are assigned to members. All members of a group must use the same assignor. */
@@ -1373,6 +1413,8 @@ export type PausedPartition = {
 
 /** The response to a peek, which shows a queue's records without leasing them. */
 export type PeekedRecords = {
+  /** With `state=dead`: the `offset` for the next page. Absent on the last page. */
+  next_offset?: number;
   /** The records. */
   records: Array<QueuedRecord>;
 };
@@ -1731,13 +1773,28 @@ export type ProposedMove = {
 
 /**
  * An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the
- * whole object. Setting it requires `alter_configs` on the queue.
+ * whole object, except as described for `headers`. Setting it requires `alter_configs` on the queue.
  */
 export type PushRequest = {
+  /**
+   * A topic that receives one JSON record for each request. It is created if it does not exist, and the caller
+   * needs `write` on it. An empty string means no topic.
+   */
+  attempts_topic?: string;
   /** Maximum number of concurrent requests to the push endpoint. */
   concurrency?: number;
+  /**
+   * The queue is paused once the endpoint has accepted no record for this long, in ms. The minimum is 1000, and -1
+   * means never.
+   */
+  disable_after_ms?: number;
   /** The request body: `json` sends the records as JSON, and `raw` sends one record's value unchanged. */
   format?: string;
+  /**
+   * Up to 16 headers for each request, such as `Authorization`. The values are never returned. If this field is
+   * omitted, the current headers are kept, unless the URL changes.
+   */
+  headers?: { [name: string]: string };
   /** Maximum number of records in one push request. */
   max_records?: number;
   /** The timeout for one push request, in ms. */
@@ -1828,6 +1885,17 @@ export type QueueDetail = {
   topics: Array<string>;
 };
 
+/** The backlog and the rates of a queue in the last hour, or since the node's start. */
+export type QueueHistory = {
+  /** The time between two samples in ms. */
+  interval_ms: number;
+  /**
+   * The samples, oldest first. While more than 1,000 queues are in use, the less busy ones have only recent
+   * samples.
+   */
+  samples: Array<QueueSample>;
+};
+
 /** A record key with a backlog in the queue, and the delivery state of the first record in that backlog. */
 export type QueueKey = {
   /** The last error that a worker reported for the key's first record. */
@@ -1880,10 +1948,16 @@ export type QueuePositions = {
 
 /** The webhook endpoint to which a queue pushes its records. */
 export type QueuePush = {
+  /** The topic that receives one record for each request. Empty if there is none. */
+  attempts_topic: string;
   /** Maximum number of concurrent requests to the push endpoint. */
   concurrency: number;
+  /** The queue is paused once the endpoint has accepted no record for this long, in ms; -1 for never. */
+  disable_after_ms: number;
   /** The body of a push request: `json` sends the records as JSON, and `raw` sends one record's value unchanged. */
   format: string;
+  /** The names of the custom headers, in lower case. */
+  header_names: Array<string>;
   /** Maximum number of records in one push request. */
   max_records: number;
   /** The timeout for one push request, in ms. */
@@ -1896,19 +1970,38 @@ export type QueuePush = {
 };
 
 /**
- * The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is
- * changed or its coordinator moves.
+ * The status of a queue's webhook deliveries, which only `getQueue` returns. Except for `failing_since`, the status
+ * is reset when the queue is changed or its coordinator moves.
  */
 export type QueuePushStatus = {
   /** The results of the last 100 push requests, newest first. */
   attempts: Array<PushResult>;
   /**
-   * Whether the circuit breaker is open: the webhook endpoint is considered down and receives only occasional trial
-   * requests.
+   * Whether the circuit breaker is open: all requests have failed for ten seconds, so the queue sends at most one
+   * retry per second.
    */
   breaker_open: boolean;
+  /**
+   * Since when the endpoint has accepted no record, in ms since 1970-01-01 UTC. Present once all requests have
+   * failed for a minute.
+   */
+  failing_since?: number;
   /** The current limit on concurrent requests to the push endpoint. */
   window: number;
+};
+
+/** A queue's backlog at one time, and its rates since the previous sample. */
+export type QueueSample = {
+  /** Records acknowledged per second. */
+  acknowledged: number;
+  /** The number of records that are blocked by an earlier record with the same key. */
+  blocked: number;
+  /** Records dead-lettered per second. */
+  dead_lettered: number;
+  /** The number of records that are ready for delivery or have not been read yet. */
+  ready: number;
+  /** The end of the sample interval, in ms since 1970-01-01 UTC. */
+  timestamp: number;
 };
 
 /** The position at which a queue resumes in one partition. */
@@ -1943,8 +2036,8 @@ export type QueueSettingsRequest = {
    */
   dead_letter_topic?: string;
   /**
-   * Deliver only records for which this CEL expression is true, such as `value.total > 100`. Cannot be changed
-   * later.
+   * Deliver only records for which this CEL expression is true, such as `value.total > 100`. A change applies to
+   * the records that the queue has not read yet. An empty string removes the filter.
    */
   filter?: string;
   /** Where the queue starts reading newly added topics: `earliest` or `latest`. */
@@ -1974,6 +2067,11 @@ export type QueueSettingsRequest = {
    * create request checks whether an existing queue has the same settings.
    */
   runs_as?: string;
+  /**
+   * An existing secret with which to sign pushes, instead of a generated one: `whsec_` followed by 24 to 64 bytes
+   * in base64. A secret that it replaces also signs for another 24 hours. It is never returned.
+   */
+  signing_secret?: string;
   /**
    * The topics that the queue reads. If a topic is removed from the list, the queue skips any records from that
    * topic that still await delivery or acknowledgement.
@@ -2077,6 +2175,8 @@ export type QueueStatus = {
 export type QueueTotals = {
   /** Records that a worker acknowledged. */
   acknowledged: number;
+  /** Records that were cancelled. */
+  cancelled: number;
   /** Records that compaction removed before they were delivered. */
   compacted: number;
   /** Records that were dead-lettered. */
@@ -2100,6 +2200,8 @@ export type QueueTotals = {
 export type QueuedRecord = {
   /** The value, as base64. */
   base64?: string;
+  /** When peeking at dead letters: when the record was dead-lettered, in ms since 1970-01-01 UTC. */
+  dead_at?: number;
   /**
    * When peeking at dead letters: the offset in the dead-letter topic, which is used to redrive or discard the
    * record.

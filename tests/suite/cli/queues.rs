@@ -21,6 +21,22 @@ fn transcript() {
     Scene { person: &Person::new(Some(node.url())), names, measures: false }.check("queues.txt");
 }
 
+/// The list continues beyond the 1,000 dead letters of one response, and says where it has stopped.
+#[test]
+fn dead_letters_are_listed_across_pages() {
+    let (_data, node) = node();
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/queues/q", &json!({"topics": ["orders"]})).unwrap();
+    caller.must("POST", "/v1/topics/q.dlq/records", &json!({"records": vec![json!({"value": 1}); 1_003]})).unwrap();
+    let status = || caller.must("GET", "/v1/queues/q", &Value::Null).unwrap()["status"].take();
+    until("the dead letters are counted", || status()["dead"] == 1_003);
+
+    let ran = Person::new(Some(node.url())).run(&["queue", "dead", "q", "--newest", "-n", "1001"]);
+    let offsets = ran.stdout.lines().skip(1).map(|row| row.split_whitespace().next().unwrap().parse::<u64>().unwrap());
+    assert_eq!(Vec::from_iter(offsets), Vec::from_iter((2..1_003_u64).rev()), "{}", ran.stderr);
+    assert!(ran.stderr.trim_end().ends_with("--from 1"), "{}", ran.stderr);
+}
+
 /// The first signal lets a command finish. The second one kills it, and its record is not acknowledged.
 #[test]
 fn a_worker_stops_cleanly() {

@@ -127,6 +127,43 @@ fn backed_up(node: &Guarded) -> (tempfile::TempDir, String) {
     (folder, path)
 }
 
+/// Header values are not in a backup. The restore prints a command that sets them and keeps the other push settings.
+#[test]
+fn a_restored_queue_waits_for_its_headers() {
+    let node = start();
+    let endpoint = Endpoint::start(|_| Some((204, &[]))).unwrap();
+    let url = endpoint.url();
+    let push = json!({
+        "url": url, "concurrency": 3, "headers": {"X-Key": "old secret"}, "disable_after_ms": 60_000,
+        "attempts_topic": "attempts",
+    });
+    let mut expected = Queue::create(&node.admin, "q", &json!({"push": push})).must("GET", "", &NULL)["push"].take();
+    let (folder, path) = backed_up(&node);
+    let files = std::fs::read_dir(&path).unwrap().filter_map(|it| std::fs::read_to_string(it.unwrap().path()).ok());
+    let saved = String::from_iter(files);
+    assert!(saved.contains("x-key") && !saved.contains("old secret"), "{saved}");
+
+    let new = Guarded::start(&["--set", "push.allowed.networks=127.0.0.1/32"]).unwrap();
+    let messages = backup(&new, &["restore", &path]);
+    let queue = Queue::named(&new.admin, "q");
+    assert_eq!(queue.must("GET", "", &NULL)["paused"], true);
+    let names = std::mem::replace(&mut expected["header_names"], json!([]));
+    assert_eq!(queue.must("GET", "", &NULL)["push"], expected);
+
+    let file = folder.path().join("header");
+    std::fs::write(&file, "new secret\n").unwrap();
+    let advice = messages.split('`').find_map(|it| it.strip_prefix("tidegate ").filter(|it| it.contains("--push ")));
+    let command = advice.unwrap().replace("URL", &url).replace("FILE", file.to_str().unwrap());
+    let command = format!("{command} --server http://{} --token {}", new.admin.address, new.admin.token);
+    let (code, _, errors) = process::run(&Vec::from_iter(command.split(' '))).unwrap();
+    assert_eq!(code, Some(0), "{errors}");
+    expected["header_names"] = names;
+    assert_eq!(queue.must("PATCH", "", &json!({"paused": false}))["push"], expected);
+
+    fill(&new.admin, 1);
+    assert_eq!(endpoint.until_requests(1)[0].headers["x-key"], "new secret");
+}
+
 #[test]
 fn a_restored_topic_repeats_no_push() {
     let node = start();
@@ -177,7 +214,7 @@ fn the_parts_of_an_import_count_once_and_in_their_order() {
     assert_eq!(import(0, &data), 422, "the queue is not paused");
 
     queue.must("PATCH", "", &json!({"paused": true}));
-    assert_eq!([import(1, &data), import(0, &json!("AAk=")), import(0, &json!("AA=="))], [409, 422, 204]);
+    assert_eq!([import(1, &data), import(0, &json!("AQk=")), import(0, &json!("AQ=="))], [409, 422, 204]);
     assert_eq!([1, 1, 0, 3].map(|part| import(part, &data)), [204, 204, 204, 409]);
     queue.until(&json!({"ready": 2, "unread": 0}));
 }

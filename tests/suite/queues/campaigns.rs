@@ -19,5 +19,11 @@ fn a_stuck_key_blocks_only_itself() {
 
 #[test]
 fn an_outage_makes_no_dead_letter() {
-    outage::run(Duration::from_secs(3)).unwrap();
+    outage::run(Duration::from_secs(2)).unwrap();
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn a_long_outage_is_a_stall() {
+    outage::run(Duration::from_secs(75)).unwrap();
 }

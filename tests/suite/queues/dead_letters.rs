@@ -1,6 +1,7 @@
 //! Dead letters, and records that their topic has deleted.
 
 use serde_json::json;
+use tidegate_tests::wait;
 
 use super::{NULL, Queue, fill, header, produce, start, values};
 
@@ -132,4 +133,55 @@ fn a_paused_queue_writes_no_dead_letters() {
 
     paused.must("PATCH", "", &json!({"paused": false}));
     paused.until(&json!({"dead": 1}));
+}
+
+/// The trim deletes one committed record, five aborted ones and their transaction marker.
+#[test]
+fn aborted_records_do_not_count_as_lost() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({"paused": true}));
+    fill(&node.admin, 1);
+    queue.until(&json!({"unread": 1}));
+
+    let begun = node.admin.must("POST", "/v1/transactions", &json!({})).unwrap();
+    let path = format!("/v1/transactions/{}", begun["transaction_id"].as_str().unwrap());
+    let step = json!({"produce": [{"topic": "t", "records": vec![json!({"value": 0}); 5]}]});
+    node.admin.must("PUT", &format!("{path}/steps/0"), &step).unwrap();
+    node.admin.must("POST", &format!("{path}/abort"), &NULL).unwrap();
+    wait::until("the marker is written", || {
+        node.admin.must("GET", "/v1/topics/t/partitions/0/offsets", &NULL).unwrap()["latest_offset"] == 7
+    });
+    node.admin.must("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 7})).unwrap();
+
+    produce(&node.admin, &json!([{"value": "kept"}]));
+    queue.must("PATCH", "", &json!({"paused": false}));
+    assert_eq!(queue.next()["value"], "kept");
+    assert_eq!(queue.must("GET", "", &NULL)["status"]["totals"]["lost"], 1);
+}
+
+/// The third dead letter is discarded, so no page has it.
+#[test]
+fn dead_letters_are_paged_and_searched_from_either_end() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    produce(&node.admin, &(0..5).map(|n| json!({"key": format!("customer-{n}"), "value": n})).collect());
+    for (count, error) in (1..).zip(["no route", "busy", "no route", "no route", "busy"]) {
+        queue.must("POST", "/settle", &json!({"reject": [{"receipt": queue.next()["receipt"], "error": error}]}));
+        queue.until(&json!({"dead": count}));
+    }
+    queue.must("POST", "/discard", &json!({"offsets": [2]}));
+
+    for (query, expected, next_offset) in [
+        ("max_records=2", json!([0, 1]), Some(3)),
+        ("newest_first=true&max_records=2", json!([4, 3]), Some(1)),
+        ("newest_first=true&max_records=2&offset=1", json!([1, 0]), None),
+        ("newest_first=true&search=route", json!([3, 0]), None),
+        ("search=customer-4", json!([4]), None),
+        ("search=nowhere", json!([]), None),
+    ] {
+        let page = queue.must("GET", &format!("/records?state=dead&{query}"), &NULL);
+        let letters = page["records"].as_array().unwrap();
+        assert_eq!((values(letters), page["next_offset"].as_u64()), (expected, next_offset), "{query}");
+        assert!(letters.iter().all(|letter| letter["dead_at"].is_u64()), "{page}");
+    }
 }

@@ -4,8 +4,10 @@ mod backup;
 mod campaigns;
 mod cluster;
 mod dead_letters;
+mod jobs;
 mod permissions;
 mod push;
+mod push_failures;
 mod restore_property;
 mod schedule;
 mod share;
@@ -19,10 +21,11 @@ use tidegate_tests::wait::{self, TIMEOUT};
 use crate::live::merged;
 
 const NULL: Value = Value::Null;
+const ALLOW_PUSHES: [&str; 2] = ["--set", "push.allowed.networks=127.0.0.1/32"];
 
 /// A node with accounts, and the topic `t` with one partition.
 fn start() -> Guarded {
-    let node = Guarded::start(&["--set", "push.allowed.networks=127.0.0.1/32"]).unwrap();
+    let node = Guarded::start(&ALLOW_PUSHES).unwrap();
     node.admin.must("PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap();
     node
 }
@@ -100,6 +103,12 @@ impl Queue {
         let receipt = &record["receipt"];
         let item = if matches!(kind, "ack" | "release") { receipt.clone() } else { json!({"receipt": receipt}) };
         self.must("POST", "/settle", &json!({kind: [item]}))["results"][0]["outcome"].as_str().unwrap().to_owned()
+    }
+
+    /// Looks up a job by its id or its position.
+    #[track_caller]
+    fn job(&self, job: &str) -> Value {
+        self.must("GET", &format!("/jobs/{job}"), &NULL)
     }
 
     /// Waits until its status has these fields, and returns it. A field of `totals` is named as `totals/lost`.

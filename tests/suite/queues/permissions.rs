@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tidegate_tests::endpoint::Endpoint;
 use tidegate_tests::wait;
 
-use super::{NULL, Queue, fill, produce, start};
+use super::{NULL, Queue, fill, produce, start, values};
 
 /// A permission on the queue alone shows no record, key or error.
 #[test]
@@ -15,9 +15,24 @@ fn records_need_the_permission_on_their_topic() {
     queue.until(&json!({"blocked": 1}));
 
     let stranger = Queue::named(&node.admin.user("stranger", &["allow all group q"]).unwrap(), "q");
-    for (method, rest) in [("POST", "/receive"), ("POST", "/next"), ("GET", "/records"), ("POST", "/redrive")] {
+    for (method, rest) in [
+        ("POST", "/receive"),
+        ("POST", "/next"),
+        ("GET", "/records"),
+        ("POST", "/redrive"),
+        ("GET", "/jobs/t-0@0"),
+        ("POST", "/jobs/t-0@0/cancel"),
+        ("POST", "/failed/dead-letter"),
+    ] {
         assert_eq!(stranger.call(method, rest, &NULL).status, 403, "{rest}");
     }
+    for rest in
+        ["/jobs/t-0@0/cancel", "/jobs/t-0@0/retry", "/jobs/t-0@0/resend", "/failed/retry", "/failed/dead-letter"]
+    {
+        assert_eq!(stranger.call("POST", rest, &NULL).status, 403, "{rest}");
+    }
+    assert_eq!(stranger.call("GET", "/jobs/t-0@0", &NULL).status, 403);
+    assert_eq!(stranger.call("PATCH", "", &json!({"filter": "true"})).status, 403);
     assert_eq!(stranger.call("PATCH", "", &json!({"push": {"url": "http://127.0.0.1:9"}})).status, 403);
     assert_eq!(stranger.call("PATCH", "", &json!({"dead_letter_topic": "mine"})).status, 403);
     assert!(!stranger.call("GET", "", &NULL).text().contains("secret"));
@@ -26,6 +41,23 @@ fn records_need_the_permission_on_their_topic() {
     assert_eq!(worker.settle("reject", &worker.next()), "ok");
     assert_eq!(worker.call("GET", "/records?state=dead", &NULL).status, 403);
     assert_eq!(worker.call("PATCH", "", &json!({"paused": true})).status, 403);
+}
+
+/// The queue has read a record under its old filter that the token's filter, which is the new one, does not match.
+#[test]
+fn a_changed_filter_gives_a_token_no_foreign_record() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({"filter": "value != 1"}));
+    fill(&node.admin, 3);
+    queue.until(&json!({"ready": 2, "unread": 0}));
+    queue.must("PATCH", "", &json!({"filter": "value >= 1"}));
+
+    let scope =
+        json!({"actions": ["read"], "topics": [{"name": "t"}], "groups": [{"name": "q"}], "filter": "value >= 1"});
+    let worker = Queue::named(&node.admin.mint(&json!({"scope": scope})).unwrap(), "q");
+    assert_eq!(values(&worker.records("POST", "/receive", &json!({"max_records": 10}))), json!([2]));
+    assert_eq!(worker.call("GET", "/jobs/t-0@0", &NULL).status, 403);
+    queue.until(&json!({"dead": 1}));
 }
 
 /// Pushes stop when their principal loses a permission, and go on when it has it again.
@@ -49,7 +81,7 @@ fn a_queue_runs_with_the_permissions_of_its_creator() {
 /// One record uses up a quota for many minutes. The next one follows when the quota is removed.
 #[test]
 fn pushes_and_dead_letters_count_in_the_quotas_of_their_user() {
-    for (status, quota, end) in [(204, "bytes_out_per_second", "acknowledged"), (500, "bytes_in_per_second", "dead")] {
+    for (status, quota, end) in [(204, "bytes_out_per_second", "acknowledged"), (422, "bytes_in_per_second", "dead")] {
         let node = start();
         let user = node.admin.user("ann", &["allow all topic *", "allow all group *"]).unwrap();
         let endpoint = Endpoint::start(move |_| Some((status, &[]))).unwrap();
@@ -79,7 +111,7 @@ fn a_dead_letter_that_is_not_written_uses_no_quota() {
     let node = start();
     let user = node.admin.user("ann", &["allow all topic *", "allow all group *"]).unwrap();
     user.must("PUT", "/v1/topics/dead", &json!({"partitions": 1})).unwrap();
-    let endpoint = Endpoint::start(|_| Some((500, &[]))).unwrap();
+    let endpoint = Endpoint::start(|_| Some((422, &[]))).unwrap();
     Queue::create(
         &user,
         "q",

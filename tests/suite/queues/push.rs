@@ -4,17 +4,18 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
-use tidegate_tests::endpoint::{Endpoint, Pushed, Reply};
+use tidegate_tests::endpoint::{Endpoint, Reply};
 use tidegate_tests::guarded::{Caller, Guarded};
 use tidegate_tests::process::Process;
 use tidegate_tests::{http, oracle, wait};
 
-use super::{NULL, Queue, fill, header, produce, start, values};
+use super::{NULL, Queue, fill, produce, start};
 
-const DONE: Reply = Some((204, &[]));
+pub(super) const DONE: Reply = Some((204, &[]));
+const IMPORTED_SECRET: &str = "whsec_aW1wb3J0ZWQgZnJvbSBlbHNld2hlcmUh";
 
-/// Lets a library of Standard Webhooks verify pushes: a single record, a batch, a raw text, a test, and one with two
-/// signatures. Each must fail with another body.
+/// Lets a library of Standard Webhooks verify pushes: a single record, a batch, a raw text, a test, and one that is
+/// signed with the first secret, two later ones and an imported one. Each must fail with another body.
 fn verify_with(command: &mut Command, script: &str) {
     let node = start();
     produce(&node.admin, &json!([{"key": "k", "text": "één"}, {"value": {"n": 1}}]));
@@ -30,17 +31,20 @@ fn verify_with(command: &mut Command, script: &str) {
         assert_eq!(queue.must("POST", "/push/test", &NULL)["status"], 204);
         assert!(!queue.call("GET", "", &NULL).text().contains("whsec_"));
 
-        let new = queue.must("POST", "/push/secret", &NULL)["signing_secret"].take();
+        let [second, third] = [(); 2].map(|()| queue.must("POST", "/push/secret", &NULL)["signing_secret"].take());
+        queue.must("PATCH", "", &json!({"signing_secret": IMPORTED_SECRET}));
         queue.must("POST", "/push/test", &NULL);
         let requests = endpoint.until_requests(count);
         cases.extend(requests.iter().map(|pushed| json!({"secret": old, "request": pushed})));
-        cases.push(json!({"secret": new, "request": requests.last()}));
+        cases.extend(
+            [second, third, json!(IMPORTED_SECRET)].map(|it| json!({"secret": it, "request": requests.last()})),
+        );
     }
 
     let script = oracle::root().join("tests/clients").join(script);
     let mut child = command.arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(json!(cases).to_string().as_bytes()).unwrap();
-    assert_eq!(String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout), "14 pushes are verified\n");
+    assert_eq!(String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout), "20 pushes are verified\n");
 }
 
 #[test]
@@ -52,46 +56,6 @@ fn pushes_verify_in_python() {
 fn pushes_verify_in_javascript() {
     let Some(folder) = oracle::node_folder().unwrap() else { return };
     verify_with(Command::new(folder.join("bin/node")).env("NODE_PATH", folder.join("node_modules")), "webhooks.js");
-}
-
-/// A batch that fails is taken apart, so only the bad records become dead letters. Each attempt has the same id.
-#[test]
-fn a_bad_record_takes_no_other_with_it() {
-    let node = start();
-    let has = |pushed: &Pushed, value: u64| pushed.records().iter().any(|record| record["value"] == value);
-    let endpoint = Endpoint::start(move |pushed| match () {
-        () if has(pushed, 1) => Some((500, &[])),
-        () if has(pushed, 2) => Some((422, &[("tidegate-retry", "never")])),
-        () => DONE,
-    })
-    .unwrap();
-    fill(&node.admin, 5);
-    let push = json!({"url": endpoint.url(), "max_records": 10});
-    let queue =
-        Queue::create(&node.admin, "q", &json!({"push": push, "max_deliveries": 3, "backoff": {"first_ms": 0}}));
-    queue.until(&json!({"totals/acknowledged": 3, "dead": 2}));
-
-    let mut letters = queue.records("GET", "/records?state=dead", &NULL);
-    letters.sort_by_key(|letter| letter["offset"].as_u64());
-    assert_eq!(values(&letters), json!([1, 2]));
-    assert_eq!(header(&letters[0], "__dlq.errors.message"), "the endpoint returned 500");
-
-    let alone = endpoint.requests().into_iter().filter(|pushed| values(&pushed.records()) == json!([1]));
-    assert_eq!(
-        Value::from_iter(alone.map(|it| it.headers["webhook-id"].clone())),
-        json!([letters[0]["id"], letters[0]["id"]])
-    );
-}
-
-/// The records that have opened the breaker do not keep it open.
-#[test]
-fn a_probe_is_a_record_that_was_not_tried() {
-    let node = start();
-    let endpoint = Endpoint::start(|pushed| if pushed.records()[0]["value"] == 5 { DONE } else { Some((502, &[])) });
-    let endpoint = endpoint.unwrap();
-    fill(&node.admin, 6);
-    Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
-    assert_eq!(values(&endpoint.until_requests(6)[5].records()), json!([5]));
 }
 
 /// Pushes may have 18 connections, of which one queue gets 12. The endpoint takes 40 records, and then hangs.
@@ -137,28 +101,6 @@ fn more_queues_than_connections_take_turns() {
         endpoints.iter().all(|endpoint| endpoint.requests().len() >= 3)
     });
     endpoints.iter().for_each(|endpoint| assert_eq!(endpoint.until_requests(records).len(), records));
-}
-
-#[test]
-fn a_long_pause_is_a_stall() {
-    let node = start();
-    let endpoint = Endpoint::start(|_| Some((429, &[("retry-after", "3600")]))).unwrap();
-    fill(&node.admin, 1);
-    let queue = Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
-    queue.until(&json!({"stalls/0/cause": "push", "delayed": 1}));
-}
-
-#[test]
-fn status_410_pauses_the_queue() {
-    let node = start();
-    let endpoint = Endpoint::start(|_| Some((410, &[]))).unwrap();
-    let queue = Queue::create(&node.admin, "q", &json!({"push": {"url": endpoint.url()}}));
-    fill(&node.admin, 1);
-    tidegate_tests::wait::until("it is paused", || queue.must("GET", "", &NULL)["paused"] == true);
-
-    queue.must("DELETE", "/push", &NULL);
-    queue.must("PATCH", "", &json!({"paused": false}));
-    assert_eq!(queue.next()["delivery"], 1);
 }
 
 /// Private addresses, the node's own listeners and odd URLs are refused when they are set.
@@ -213,14 +155,97 @@ fn a_denied_listener_sees_no_connection() {
     assert_eq!(queues[1].must("POST", "/push/test", &NULL)["status"], 307);
 }
 
-/// The path of a URL can be a secret.
+/// The path of a URL, the values of headers and an imported secret are not in the audit topic. No response has the
+/// latter two.
 #[test]
-fn the_audit_trail_has_only_the_origin() {
+fn secrets_are_not_shown() {
     let node = start();
-    Queue::create(&node.admin, "q", &json!({"push": {"url": "http://127.0.0.1:9/hidden"}}));
+    let queue = Queue::named(&node.admin, "q");
+    let put = |header: &str, secret: &str| {
+        let push = json!({"url": "http://127.0.0.1:9/private", "headers": {"X-Key": header}});
+        queue.call("PUT", "", &json!({"topics": ["t"], "push": push, "signing_secret": secret}))
+    };
+    let responses = [
+        put("hidden-1", IMPORTED_SECRET),
+        put("hidden-1", IMPORTED_SECRET),
+        put("hidden-2", IMPORTED_SECRET),
+        put("hidden-1", &format!("{IMPORTED_SECRET}AAAA")),
+        put("hidden\n", IMPORTED_SECRET),
+        put("hidden-1", "whsec_hidden"),
+        queue.call("GET", "", &NULL),
+        node.admin.call("GET", "/v1/queues", &NULL).unwrap(),
+    ];
+    assert_eq!(responses.each_ref().map(|response| response.status), [201, 200, 409, 409, 422, 422, 200, 200]);
+    assert_eq!(responses[0].json()["push"]["header_names"], json!(["x-key"]));
+
+    queue.must("PATCH", "", &json!({"push": {"url": "http://127.0.0.1:7/private"}}));
     let trail = || node.admin.call("GET", "/v1/topics/__audit/partitions/0/records?offset=0", &NULL).unwrap().text();
-    tidegate_tests::wait::until("the event is written", || trail().contains("127.0.0.1:9/"));
-    assert!(!trail().contains("hidden"));
+    wait::until("the events are written", || ["127.0.0.1:9/", "127.0.0.1:7/"].iter().all(|it| trail().contains(it)));
+    assert!(!trail().contains("private"));
+
+    for text in responses.map(|response| response.text()).into_iter().chain([trail()]) {
+        assert!(!text.contains("hidden") && !text.contains(IMPORTED_SECRET), "{text}");
+    }
+}
+
+/// A change that omits the headers keeps them, unless it changes the URL.
+#[test]
+fn headers_go_only_to_the_url_for_which_they_were_set() {
+    let node = start();
+    let [first, second] = [(); 2].map(|()| Endpoint::start(|_| DONE).unwrap());
+    let push = json!({"url": first.url(), "headers": {"Authorization": "Bearer key"}});
+    let queue = Queue::create(&node.admin, "q", &json!({"push": push}));
+    fill(&node.admin, 1);
+    queue.until(&json!({"totals/acknowledged": 1}));
+
+    for endpoint in [&first, &second] {
+        queue.must("PATCH", "", &json!({"push": {"url": endpoint.url(), "concurrency": 2}}));
+        queue.must("POST", "/push/test", &NULL);
+    }
+    let requests = [first.requests(), second.requests()].concat();
+    let sent = Value::from_iter(requests.iter().map(|request| request.headers.get("authorization").cloned()));
+    assert_eq!(sent, json!(["Bearer key", "Bearer key", null]));
+}
+
+/// An attempt that cannot be written is kept until the topic exists again, and the queue reports a stall meanwhile.
+#[test]
+fn each_attempt_is_written_to_the_attempts_topic() {
+    let node = start();
+    let endpoint = Endpoint::start(|pushed| if pushed.records()[0]["value"] == 0 { Some((422, &[])) } else { DONE });
+    let endpoint = endpoint.unwrap();
+    let push = json!({"url": endpoint.url(), "concurrency": 1, "attempts_topic": "attempts"});
+    let queue = Queue::create(&node.admin, "q", &json!({"push": push, "max_deliveries": 1}));
+    let until_written = |expected: Value| {
+        let mut attempts = Vec::new();
+        wait::until("the attempts are written", || {
+            let page = node.admin.must("GET", "/v1/topics/attempts/partitions/0/records?offset=0", &NULL).unwrap();
+            attempts.clone_from(page["records"].as_array().unwrap());
+            attempts.len() >= expected.as_array().unwrap().len()
+        });
+        let fields = |it: &Value| json!([it["value"]["records"], it["value"]["outcome"], it["value"]["status"]]);
+        assert_eq!(Value::from_iter(attempts.iter().map(fields)), expected);
+    };
+    let id = |index: usize| endpoint.until_requests(index + 1)[index].records()[0]["id"].clone();
+
+    fill(&node.admin, 2);
+    until_written(json!([[[id(0)], "failed", 422], [[id(1)], "delivered", 204]]));
+
+    node.admin.must("DELETE", "/v1/topics/attempts", &NULL).unwrap();
+    produce(&node.admin, &json!([{"value": 2}]));
+    let status = queue.until(&json!({"stalls/0/cause": "push"}));
+    assert!(status["stalls"].to_string().contains("'attempts'"), "{status}");
+
+    node.admin.must("PUT", "/v1/topics/attempts", &json!({"partitions": 1})).unwrap();
+    until_written(json!([[[id(2)], "delivered", 204]]));
+    queue.until(&json!({"stalls": []}));
+
+    node.admin.must("PATCH", "/v1/topics/attempts", &json!({"partitions": 2})).unwrap();
+    produce(&node.admin, &json!([{"value": 3}]));
+    let count = |partition: u32| {
+        let path = format!("/v1/topics/attempts/partitions/{partition}/records?offset=0");
+        node.admin.must("GET", &path, &NULL).unwrap()["records"].as_array().unwrap().len()
+    };
+    wait::until("an attempt is written after a partition was added", || count(0) + count(1) == 2);
 }
 
 /// Clients know the listener by another port, as behind a mapping of ports.

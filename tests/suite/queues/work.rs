@@ -1,5 +1,6 @@
 //! Receiving and settling: over HTTP, on a socket, in transactions, and with the Rust client.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -79,6 +80,55 @@ fn a_key_is_delivered_in_order() {
     let stuck = json!({"topic": "t", "key": "a", "records": 2, "state": "delayed", "failures": 1, "error": "busy"});
     assert_eq!(status["longest_keys"][0], stuck);
     assert_eq!(values(&queue.records("GET", "/records?key=a", &NULL)), json!([0, 1]));
+}
+
+/// The queue reads ahead only part of the first partition, so it finds a key's second record before its first one.
+#[test]
+fn a_key_keeps_its_order_when_partitions_are_added() {
+    const BACKLOG: usize = 15_000;
+    const KEYS: usize = 20;
+    let node = start();
+    let write_keys = |value: u64| {
+        produce(&node.admin, &(0..KEYS).map(|n| json!({"key": format!("watched-{n}"), "value": value})).collect());
+    };
+    for first in (0..BACKLOG).step_by(1_000) {
+        let records = (first..first + 1_000).map(|n| json!({"key": n.to_string(), "text": "x".repeat(200)}));
+        produce(&node.admin, &records.collect());
+    }
+    write_keys(1);
+    node.admin.must("PATCH", "/v1/topics/t", &json!({"partitions": 4})).unwrap();
+    write_keys(2);
+
+    let queue = Queue::create(&node.admin, "q", &json!({"order": "key"}));
+    let mut delivered = BTreeMap::<String, Vec<Value>>::new();
+    let mut receipts = Vec::new();
+    let mut count = 0;
+    while count < BACKLOG + 2 * KEYS {
+        let request = json!({"max_records": 5_000, "max_wait_ms": 50_000, "ack": receipts});
+        let records = queue.records("POST", "/receive", &request);
+        assert!(!records.is_empty(), "the queue has stopped after {count} records");
+        for record in records.iter().filter(|record| record["value"].is_number()) {
+            delivered.entry(record["key"].to_string()).or_default().push(record["value"].clone());
+        }
+        count += records.len();
+        receipts = Vec::from_iter(records.iter().map(|record| record["receipt"].clone()));
+    }
+    assert!(delivered.len() == KEYS && delivered.values().all(|values| *values == [1, 2]), "{delivered:?}");
+}
+
+/// A change applies to the records that the queue has not read yet.
+#[test]
+fn a_filter_is_changed_and_removed() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({"filter": "value == 0"}));
+    fill(&node.admin, 2);
+    assert_eq!(values(&queue.ready()), json!([0]));
+
+    for (filter, expected) in [("value == 1", json!([1])), ("", json!([0, 1]))] {
+        queue.must("PATCH", "", &json!({"filter": filter}));
+        fill(&node.admin, 2);
+        assert_eq!(values(&queue.ready()), expected, "{filter}");
+    }
 }
 
 /// Several queues on one topic are its routing. They see neither open nor aborted transactions.
@@ -240,6 +290,7 @@ fn names_and_settings_are_checked() {
         ("PUT", "new", json!({"topics": ["t"], "dead_letter_topic": "t"}), "validation-failed"),
         ("PUT", "new", json!({"topics": ["t"], "dead_letter_topic": "q.dlq"}), "validation-failed"),
         ("PATCH", "q", json!({"order": "none"}), "validation-failed"),
+        ("PATCH", "q", json!({"filter": "value >"}), "validation-failed"),
         ("PATCH", "q", json!({"lease_ms": 1}), "validation-failed"),
         ("PATCH", "new", json!({"paused": true}), "queue-not-found"),
     ] {

@@ -178,7 +178,7 @@ impl Table {
             "checkAcl" => json!({"principal": "User:a", "operation": "describe", "resource_type": "cluster"}),
             "setQuota" => json!({"principal": "User:a", "rate": {}}),
             "createTicket" => json!({"path": "/"}),
-            "importQueue" => json!({"import_id": 1, "part": 0, "sources": [], "data": "AA=="}),
+            "importQueue" => json!({"import_id": 1, "part": 0, "sources": [], "data": "AQ=="}),
             "seekQueue" => json!({"to": "earliest"}),
             _ => json!({}),
         };
@@ -238,6 +238,7 @@ impl Table {
 
 /// The path and the query of a valid request.
 fn target(id: &str, template: &str, [topic, group, reassignment, receipt]: [&str; 4]) -> String {
+    let job = format!("{topic}-0@0");
     let values = [
         ("topic", topic),
         ("group queue transactional_id", group),
@@ -249,6 +250,7 @@ fn target(id: &str, template: &str, [topic, group, reassignment, receipt]: [&str
         ("token_id", "0000000000000000"),
         ("reassignment_id", reassignment),
         ("receipt", receipt),
+        ("job", job.as_str()),
         ("ack_type", "ack"),
     ];
     let values = values.into_iter().flat_map(|(names, value)| names.split(' ').map(move |name| (name, value)));

@@ -237,6 +237,9 @@ fn a_token_works_only_on_queues_with_its_filter() {
         ("POST", "all/next", NULL),
         ("GET", "own/records?state=dead", NULL),
         ("POST", "own/redrive", json!({})),
+        ("GET", "own/jobs/t-0@1", NULL),
+        ("POST", "own/jobs/t-0@1/resend", NULL),
+        ("POST", "own/failed/dead-letter", NULL),
         ("PUT", "new", own),
     ] {
         assert_eq!(ann.call(method, &format!("/v1/queues/{rest}"), &body).unwrap().code(), "forbidden", "{rest}");

@@ -54,6 +54,7 @@ const HTTP: &[(ScopeRule, &str)] = &[
          getGroupStats joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets \
          resetOffsets getQueue getQueuePositions exportQueue importQueue receiveRecords receiveValue settleRecords \
          settleRecord peekQueue ensureQueue seekQueue redriveDeadLetters discardDeadLetters alterQueue deletePush \
+         getQueueStats getJob cancelJob retryJob resendJob retryFailedJobs deadLetterFailedJobs \
          rotatePushSecret testPush deleteGroup deleteOffsets deleteQueue getMetrics getCluster getClusterStats \
          getQuorum planUpgrade planReassignment listReassignments getReassignment listUsers getUser \
          listFailedLogins listAcls checkAcl listQuotas listUsage listProducerNames getClusterConfig \

@@ -69,4 +69,15 @@ export const overview = {
   'The topic {name} was changed.': '已修改主题 {name}。',
   'The topic {name} was deleted.': '已删除主题 {name}。',
   "The cluster's configs were changed.": '已修改集群配置。',
+  'This page shows only the groups, queues and transactions that you are allowed to see.': '本页仅显示你有权查看的消费组、队列和事务。',
+  'Blocks {topics}': '阻塞了 {topics}',
+  'It has been open for {time}. Consumers of committed records cannot read past it.':
+    '它已持续 {time}。只读取已提交记录的消费者无法读取其后的记录。',
+  'Check its producer. If the producer is gone, abort the transaction.': '请检查它的生产者。如果生产者已不存在，请中止该事务。',
+  'Open the transaction': '打开事务',
+  'Fix the endpoint, then resume the queue.': '请修复端点，然后恢复队列。',
+  '{n} {n|dead letter|dead letters}': '{n} 条死信',
+  'The queue no longer tries to deliver these records.': '队列不再尝试投递这些记录。',
+  'Fix the cause of their errors, then redrive or discard them.': '请排除出错的原因，然后重新投递或丢弃它们。',
+  'Show the dead letters': '查看死信',
 };

@@ -2,7 +2,7 @@
 
 import { Badge, Button, Group, SimpleGrid, Stack, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
-import { Link, Navigate } from '@tanstack/react-router';
+import { Link } from '@tanstack/react-router';
 import {
   call,
   type ClusterDetail,
@@ -10,6 +10,7 @@ import {
   type ClusterStats,
   clusterStatsQuery,
   isForbidden,
+  isProblem,
   listTopicStats,
   useCaller,
 } from '../api';
@@ -19,35 +20,48 @@ import { clusterProblems, largestTopics, type HealthProblem } from '../cluster/p
 import { bytes } from '../lib/format';
 import { curl } from '../lib/shell';
 import { t } from '../lib/text';
+import { queuesQuery } from '../queues/QueuesPage';
+import { transactionsQuery } from '../transactions/open';
 import { TrafficCharts } from '../ui/Chart';
 import { Copyable } from '../ui/Copy';
-import { Loaded } from '../ui/Failure';
+import { Failure, Loaded } from '../ui/Failure';
 import { Page, Section } from '../ui/Page';
 import { Status } from '../ui/Status';
-import { GroupBacklog, QueueBacklog, useBacklogProblems } from './backlogs';
+import { GroupBacklog, groupsQuery, QueueBacklog } from './backlogs';
 import { Changes } from './Changes';
+import { groupProblems, queueProblems, transactionProblems } from './troubles';
 
 export function OverviewPage() {
   const cluster = useQuery(clusterQuery);
   const stats = useQuery(clusterStatsQuery);
   const topics = useQuery({ queryKey: ['any-topic'], queryFn: () => call(listTopicStats({ query: { limit: 1 } })) });
-  const backlogs = useBacklogProblems();
-  if (isForbidden(cluster.error)) return <Navigate to="/topics" replace />;
+  const groups = useQuery(groupsQuery);
+  const queues = useQuery(queuesQuery);
+  const transactions = useQuery(transactionsQuery());
+
+  // Each source counts by itself, so that one that fails or is forbidden does not hide the problems of the others.
+  const problems = [
+    ...(cluster.data ? [...clusterProblems(cluster.data), ...diskProblems(cluster.data, stats.data)] : []),
+    ...groupProblems(groups.data ?? []),
+    ...transactionProblems(transactions.data?.items ?? []),
+    ...queueProblems(queues.data ?? []),
+  ];
+  const isHealthy = problems.length === 0 && [cluster, groups, queues, transactions].every((query) => query.data);
   return (
     <Page title={t('Overview')}>
-      <Loaded query={cluster}>
-        {(cluster) => {
-          const all = [...clusterProblems(cluster), ...diskProblems(cluster, stats.data), ...backlogs];
-          return (
-            <>
-              {all.length === 0 ? <Healthy /> : <Problems problems={all} />}
-              {topics.data?.total === 0 && <FirstRecord />}
-              <Nodes cluster={cluster} stats={stats.data} />
-            </>
-          );
-        }}
-      </Loaded>
-      <Loaded query={stats}>{(stats) => <TrafficCharts history={stats.traffic} />}</Loaded>
+      {isHealthy ? <Healthy /> : <Problems problems={problems} />}
+      {isProblem(transactions.error) && <Failure error={transactions.error} />}
+      {isForbidden(cluster.error) ? (
+        <Text size="sm" c="dimmed">
+          {t('This page shows only the groups, queues and transactions that you are allowed to see.')}
+        </Text>
+      ) : (
+        <>
+          {cluster.data && topics.data?.total === 0 && <FirstRecord />}
+          <Loaded query={cluster}>{(cluster) => <Nodes cluster={cluster} stats={stats.data} />}</Loaded>
+          <Loaded query={stats}>{(stats) => <TrafficCharts history={stats.traffic} />}</Loaded>
+        </>
+      )}
       <SimpleGrid cols={{ base: 1, md: 2 }}>
         <GroupBacklog />
         <QueueBacklog />

@@ -4,8 +4,18 @@ import { Alert, Button, Code, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useNavigate, useParams } from '@tanstack/react-router';
 import { Pause, Play, Trash } from 'lucide-react';
-import { useEffect, useState } from 'react';
-import { alterQueue, call, deleteQueue, getQueue, type QueueDetail, type QueueStatus, testPush, useChange } from '../api';
+import {
+  alterQueue,
+  call,
+  deleteQueue,
+  getQueue,
+  getQueueStats,
+  type QueueDetail,
+  type QueueHistory,
+  type QueueStatus,
+  testPush,
+  useChange,
+} from '../api';
 import { compact, count, duration, time } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
@@ -17,15 +27,13 @@ import { Dialog, notify } from '../ui/Dialog';
 import { Failure, Loaded } from '../ui/Failure';
 import { Stats, Page, Section, TopicLink } from '../ui/Page';
 import { QueueRecords, Shortened } from './QueueRecords';
-import { QueueState, recordStates } from './state';
-
-/** The samples of an hour. */
-const SAMPLES_MAX = 720;
+import { isDisabled, QueueState, recordStates } from './state';
 
 export function QueuePage() {
   const path = useParams({ from: '/queues/$queue' });
   const dialog = useDialog<'delete'>();
   const query = useQuery({ queryKey: ['queue', path.queue], queryFn: () => call(getQueue({ path })) });
+  const history = useQuery({ queryKey: ['queue-history', path.queue], queryFn: () => call(getQueueStats({ path })) });
   const pause = useChange((paused: boolean) => call(alterQueue({ path, body: { paused } })));
   const isPaused = query.data?.paused;
   const commands = {
@@ -51,7 +59,7 @@ export function QueuePage() {
           status && (
             <>
               <Summary queue={queue} status={status} />
-              <Rates key={queue.created_at} status={status} at={query.dataUpdatedAt} />
+              <Loaded query={history}>{(history) => <Rates history={history} />}</Loaded>
               <Keys status={status} />
               <QueueRecords queue={queue} status={status} />
               <Pushes queue={queue} status={status} />
@@ -72,7 +80,7 @@ function Summary({ queue, status }: Props) {
   return (
     <>
       {status.stalls.map(({ detail }) => (
-        <Alert key={detail} role="status" color="red" title={t('Stalled')}>
+        <Alert key={detail} role="status" color="red" title={isDisabled({ ...queue, status }) ? t('Disabled') : t('Stalled')}>
           {detail}
         </Alert>
       ))}
@@ -89,22 +97,14 @@ function Summary({ queue, status }: Props) {
           [t('Leased'), count(status.leased)],
           [t('Idle workers'), count(status.waiting_workers)],
           [t('Acknowledged'), count(status.totals.acknowledged)],
+          [t('Cancelled'), count(status.totals.cancelled)],
         ]}
       />
     </>
   );
 }
 
-/** The node keeps no history of a queue, so the page takes its own samples. */
-function Rates({ status, at }: { status: QueueStatus; at: number }) {
-  const [seen, setSeen] = useState<{ at: number; status: QueueStatus }[]>([]);
-  useEffect(() => setSeen((seen) => [...seen.filter((it) => it.at < at).slice(-SAMPLES_MAX), { at, status }]), [at]);
-  const samples = seen.map(({ at, status }, index) => {
-    const before = seen[index - 1];
-    const rate = (end: 'acknowledged' | 'dead') => before && ((status.totals[end] - before.status.totals[end]) * 1_000) / (at - before.at);
-    return { ...status, timestamp: at, acknowledged: rate('acknowledged'), died: rate('dead') };
-  });
-  const history = { interval_ms: 5_000, samples };
+function Rates({ history }: { history: QueueHistory }) {
   return (
     <Charts title={t('Trend')}>
       <Chart
@@ -112,7 +112,7 @@ function Rates({ status, at }: { status: QueueStatus; at: number }) {
         history={history}
         format={compact}
         series={[
-          [t('Ready'), (it) => it.ready + it.unread],
+          [t('Ready'), (it) => it.ready],
           [t('Blocked by key'), (it) => it.blocked],
         ]}
       />
@@ -122,7 +122,7 @@ function Rates({ status, at }: { status: QueueStatus; at: number }) {
         format={compact}
         series={[
           [t('Acknowledged'), (it) => it.acknowledged],
-          [t('Dead letters'), (it) => it.died],
+          [t('Dead letters'), (it) => it.dead_lettered],
         ]}
       />
     </Charts>
@@ -157,7 +157,7 @@ function Pushes({ queue: { name: queue, push }, status }: Props) {
     ({ status, error }) => notify(error ?? t('The endpoint returned {status}.', { status: String(status) })),
   );
   if (!push) return null;
-  const { breaker_open, window = 0, attempts = [] } = status.push ?? {};
+  const { breaker_open, failing_since, window = 0, attempts = [] } = status.push ?? {};
   const action = (
     <Button variant="default" loading={test.isPending} onClick={() => test.mutate()}>
       {t('Send a test')}
@@ -166,6 +166,11 @@ function Pushes({ queue: { name: queue, push }, status }: Props) {
   return (
     <Section title={t('Pushes')} actions={action}>
       <Failure error={test.error} />
+      {failing_since !== undefined && (
+        <Alert role="status" color="red">
+          {t('The endpoint has accepted no record since {time}.', { time: time(failing_since).slice(0, 19) })}
+        </Alert>
+      )}
       <Text size="sm" style={{ overflowWrap: 'anywhere' }}>
         <Code>{push.url}</Code>{' '}
         {breaker_open
@@ -193,6 +198,7 @@ function Pushes({ queue: { name: queue, push }, status }: Props) {
 
 function Settings({ queue }: { queue: QueueDetail }) {
   const { first_ms, factor, max_ms } = queue.backoff;
+  const { header_names, attempts_topic, disable_after_ms } = queue.push ?? {};
   const rows = [
     ['topics', queue.topics.map((topic) => <div key={topic}>{<TopicLink topic={topic} />}</div>)],
     ['filter', queue.filter],
@@ -202,6 +208,9 @@ function Settings({ queue }: { queue: QueueDetail }) {
     ['backoff', `${duration(first_ms / 1_000)} × ${factor} ≤ ${duration(max_ms / 1_000)}`],
     ['on_expiry', queue.on_expiry],
     ['dead_letter_topic', queue.dead_letter_topic && <TopicLink topic={queue.dead_letter_topic} />],
+    ['push.header_names', header_names?.join(', ')],
+    ['push.attempts_topic', attempts_topic && <TopicLink topic={attempts_topic} />],
+    ['push.disable_after_ms', disable_after_ms && (disable_after_ms < 0 ? '∞' : duration(disable_after_ms / 1_000))],
     ['runs_as', queue.runs_as],
   ] as const;
   return (

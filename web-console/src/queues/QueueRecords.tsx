@@ -7,6 +7,7 @@ import {
   call,
   discardDeadLetters,
   peekQueue,
+  pollMs,
   type QueueDetail,
   type QueuedRecord,
   type QueueStatus,
@@ -16,11 +17,12 @@ import {
 import { count, time } from '../lib/format';
 import { parseWithRecords } from '../lib/json';
 import { t } from '../lib/text';
-import { useDialog, useQueryState } from '../lib/url';
-import { type Column, DataTable, PAGE_ROWS } from '../ui/DataTable';
+import { toInteger, useDialog, useQueryState } from '../lib/url';
+import { type Column, DataTable, NameFilter, PAGE_ROWS } from '../ui/DataTable';
 import { Dialog, notify } from '../ui/Dialog';
 import { Empty, Failure, Loaded } from '../ui/Failure';
 import { Section } from '../ui/Page';
+import { DeadLetterFailedDialog, JobDialog, RetryFailedDialog } from './jobs';
 import { recordStates } from './state';
 
 const STATES = ['dead', 'ready', 'delayed', 'leased', 'blocked', 'dead_lettering'] as const;
@@ -48,35 +50,95 @@ function useChoice(queue: string, onSuccess = () => {}) {
   );
 }
 
-export function QueueRecords({ queue: { name: queue }, status }: { queue: QueueDetail; status: QueueStatus }) {
-  const [search, change] = useQueryState<'state'>();
-  const dialog = useDialog<Choice>();
-  const choose = useChoice(queue);
+export function QueueRecords({ queue, status }: { queue: QueueDetail; status: QueueStatus }) {
+  const [search, change] = useQueryState<'state' | 'q' | 'page'>();
+  const dialog = useDialog<Choice | 'job' | 'retry-failed' | 'dead-letter-failed'>();
   const state = STATES.find((it) => it === search.state) ?? STATES.find((it) => status[it] > 0) ?? 'ready';
-  const query = useQuery({
-    queryKey: ['queue-records', queue, state],
-    queryFn: async () => {
-      const page = await call(peekQueue({ path: { queue }, query: { state, max_records: PAGE_ROWS }, parse: parseWithRecords }));
-      return page.records;
-    },
-  });
 
   const states = STATES.map((value) => ({ value, label: `${recordStates()[value]} (${count(status[value])})` }));
+  const opener = (name: NonNullable<typeof dialog.name>, label: string) => (
+    <Button variant="default" onClick={() => dialog.open(name)}>
+      {label}
+    </Button>
+  );
   const actions = (
     <>
-      {state === 'dead' && status.dead > 0 && (
-        <>
-          <Button variant="default" onClick={() => dialog.open('discard')}>
-            {t('Discard all')}
-          </Button>
-          <Button variant="default" onClick={() => dialog.open('redrive')}>
-            {t('Redrive all')}
-          </Button>
-        </>
-      )}
-      <NativeSelect aria-label={t('State')} data={states} value={state} onChange={({ target }) => change({ state: target.value }, true)} />
+      {status.delayed > 0 && opener('retry-failed', t('Retry failed jobs'))}
+      {status.delayed > 0 && opener('dead-letter-failed', t('Dead-letter failed jobs'))}
+      {opener('job', t('Look up a job'))}
+      <NativeSelect
+        aria-label={t('State')}
+        data={states}
+        value={state}
+        onChange={({ target }) => change({ state: target.value, q: undefined, page: undefined }, true)}
+      />
     </>
   );
+  return (
+    <Section title={t('Records')} actions={actions}>
+      {state === 'dead' ? (
+        <DeadLetters queue={queue.name} total={status.dead} />
+      ) : (
+        <OpenRecords queue={queue.name} state={state} total={status[state]} />
+      )}
+      {(dialog.name === 'redrive' || dialog.name === 'discard') && <ChoiceDialog queue={queue.name} choice={dialog.name} n={status.dead} />}
+      {dialog.name === 'job' && <JobDialog queue={queue.name} />}
+      {dialog.name === 'retry-failed' && <RetryFailedDialog queue={queue.name} />}
+      {dialog.name === 'dead-letter-failed' && <DeadLetterFailedDialog queue={queue} />}
+    </Section>
+  );
+}
+
+function OpenRecords({ queue, state, total }: { queue: string; state: Exclude<(typeof STATES)[number], 'dead'>; total: number }) {
+  const [, change] = useQueryState<'dialog' | 'job'>();
+  const query = useQuery({
+    queryKey: ['queue-records', queue, state],
+    queryFn: () => call(peekQueue({ path: { queue }, query: { state, max_records: PAGE_ROWS }, parse: parseWithRecords })),
+  });
+
+  const button = ({ id }: QueuedRecord) => (
+    <Button size="compact-sm" variant="default" onClick={() => change({ dialog: 'job', job: id })}>
+      {t('Manage')}
+    </Button>
+  );
+  const columns = [...columnsOf(state), { title: t('Action'), isNumber: true, cell: button }];
+  return (
+    <Loaded query={query}>
+      {({ records }) =>
+        records.length === 0 ? (
+          <Empty title={t('No record is in this state.')} />
+        ) : (
+          <>
+            <DataTable label={t('Records')} rows={records} rowKey={(row) => row.id} columns={columns} />
+            {total > PAGE_ROWS && <Text size="sm">{t('Only the first {n} are listed.', { n: records.length })}</Text>}
+          </>
+        )
+      }
+    </Loaded>
+  );
+}
+
+function DeadLetters({ queue, total }: { queue: string; total: number }) {
+  const [{ q: search, page }, change] = useQueryState<'state' | 'q' | 'page'>();
+  const dialog = useDialog<Choice>();
+  const choose = useChoice(queue);
+  // A response names only the next page, so the URL keeps the first offset of each page up to this one.
+  const starts = page?.split('-') ?? [];
+  const offset = toInteger(starts.at(-1));
+  const query = useQuery({
+    queryKey: ['dead-letters', queue, search, offset],
+    queryFn: () =>
+      call(
+        peekQueue({
+          path: { queue },
+          query: { state: 'dead', newest_first: true, search, offset, max_records: PAGE_ROWS },
+          parse: parseWithRecords,
+        }),
+      ),
+    // A search reads up to 10,000 records, so it is not repeated.
+    refetchInterval: (query) => !search && pollMs(query),
+  });
+
   const buttons = ({ dead_letter_offset: offset }: QueuedRecord) => (
     <Group gap={4} justify="flex-end">
       {(['redrive', 'discard'] as const).map((choice) => (
@@ -84,29 +146,62 @@ export function QueueRecords({ queue: { name: queue }, status }: { queue: QueueD
           key={choice}
           size="compact-sm"
           variant="default"
-          onClick={() => (change({ state }, true), choose.mutate({ choice, offset }))}
+          onClick={() => (change({ state: 'dead' }, true), choose.mutate({ choice, offset }))}
         >
           {choice === 'redrive' ? t('Redrive') : t('Discard')}
         </Button>
       ))}
     </Group>
   );
-  const columns = [...columnsOf(state), ...(state === 'dead' ? [{ title: t('Action'), isNumber: true, cell: buttons }] : [])];
+  const columns = [...columnsOf('dead'), { title: t('Action'), isNumber: true, cell: buttons }];
+  const next = query.data?.next_offset;
+  const noMatch = next === undefined ? t('No dead letter matches.') : t('No match so far. The next page searches older dead letters.');
   return (
-    <Section title={t('Records')} actions={actions}>
+    <>
+      <Group gap="xs">
+        <NameFilter label={t('Search keys, values and errors')} />
+        {/* These buttons ignore the search, so they are hidden during one. */}
+        {total > 0 &&
+          !search &&
+          (['discard', 'redrive'] as const).map((choice) => (
+            <Button key={choice} variant="default" onClick={() => dialog.open(choice)}>
+              {choice === 'redrive' ? t('Redrive all') : t('Discard all')}
+            </Button>
+          ))}
+      </Group>
       <Failure error={choose.error} />
       <Loaded query={query}>
-        {(rows) =>
-          rows.length === 0 ? (
-            <Empty title={t('No record is in this state.')} />
+        {({ records }) =>
+          records.length === 0 ? (
+            <Empty title={search ? noMatch : t('No record is in this state.')} />
           ) : (
-            <DataTable label={t('Records')} rows={rows} rowKey={(row) => row.dead_letter_offset ?? row.id} columns={columns} />
+            <DataTable
+              label={t('Records')}
+              pageName="letters"
+              rows={records}
+              rowKey={(row) => row.dead_letter_offset ?? row.id}
+              columns={columns}
+            />
           )
         }
       </Loaded>
-      {status[state] > PAGE_ROWS && <Text size="sm">{t('Only the first {n} are listed.', { n: query.data?.length ?? PAGE_ROWS })}</Text>}
-      {(dialog.name === 'redrive' || dialog.name === 'discard') && <ChoiceDialog queue={queue} choice={dialog.name} n={status.dead} />}
-    </Section>
+      <Pager starts={starts} next={next} />
+    </>
+  );
+}
+
+function Pager({ starts, next }: { starts: string[]; next?: number }) {
+  const [, change] = useQueryState<'page'>();
+  if (starts.length === 0 && next === undefined) return null;
+  return (
+    <Group justify="flex-end" gap="xs">
+      <Button variant="default" disabled={starts.length === 0} onClick={() => change({ page: starts.slice(0, -1).join('-') })}>
+        {t('Previous page')}
+      </Button>
+      <Button variant="default" disabled={next === undefined} onClick={() => change({ page: [...starts, next].join('-') })}>
+        {t('Next page')}
+      </Button>
+    </Group>
   );
 }
 
@@ -118,12 +213,10 @@ function columnsOf(state: string): Column<QueuedRecord>[] {
   );
   const reason = (row: QueuedRecord) =>
     state === 'dead' ? row.headers?.find((header) => header.name === '__dlq.errors.message')?.value : row.error;
+  const moment = (ms?: number) => <span className="whole">{ms ? time(ms).slice(0, 19) : '–'}</span>;
   const more: Record<string, Column<QueuedRecord>> = {
-    delayed: {
-      title: t('Due'),
-      isMinor: true,
-      cell: (row) => <span className="whole">{row.due_at ? time(row.due_at).slice(0, 19) : '–'}</span>,
-    },
+    dead: { title: t('Dead-lettered at'), cell: (row) => moment(row.dead_at) },
+    delayed: { title: t('Due'), isMinor: true, cell: (row) => moment(row.due_at) },
     leased: { title: t('Worker'), isMinor: true, cell: (row) => <Shortened text={row.worker} /> },
   };
   return [

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_client::queue::{Queue, QueueSettings, QueueSnapshot, SnapshotSource};
+use tidegate_client::queue::{Push, Queue, QueueSettings, QueueSnapshot, SnapshotSource};
 use tidegate_client::{Client, Error};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::terminal::output::Output;
@@ -13,6 +13,7 @@ use tidegate_types::ErrorCode;
 
 use super::manifest::{AccessMode, Backup, QueueBackup};
 use super::retry::{RetryLimit, unless};
+use crate::queue::settings::push_flags;
 
 /// All queues that the caller may describe, by name. The value is `None` if the caller may not read the queue.
 pub(super) type Queues = BTreeMap<String, Option<QueueBackup>>;
@@ -186,7 +187,9 @@ impl<'r> QueueRestore<'r> {
 
     fn plan_existing(&self, name: &'r str, saved: &'r QueueBackup, present: &Queue) -> Option<QueuePlan<'r>> {
         let settings = &present.settings;
-        let is_compatible = settings.order == saved.settings.order && settings.filter == saved.settings.filter;
+        // A queue keeps its state when its filter changes, so only another queue needs the same filter.
+        let is_compatible = settings.order == saved.settings.order
+            && (present.created_at == saved.created_at || settings.filter == saved.settings.filter);
         let mut sources = self.sources_for(saved, settings);
         sources.retain(|source| is_compatible && self.closed.contains(&source.topic.as_str()));
 
@@ -232,20 +235,15 @@ impl<'r> QueueRestore<'r> {
             ));
         }
 
+        self.warn_of_pushes(name, &settings);
         let has_dead_letters = settings.dead_letter_topic.as_ref().is_some_and(|topic| !topic.is_empty());
-        if let Some(user) = settings.runs_as.as_ref().filter(|_| settings.push.is_some()) {
-            self.leave_out(&format!(
-                "the credential of queue {name}: it pushes with all permissions of {user}, even if its key was \
-                 revoked, so check its endpoint"
-            ));
-        }
         let lacks_user = settings.runs_as.is_none() && self.backup.access == Some(AccessMode::Closed);
         let reason = if settings.push.is_some() && saved.credential_ended {
             Some("the credential that set up its pushes was no longer valid: check its endpoint".to_owned())
         } else if settings.push.is_some() {
             Some(format!(
-                "a backup has no signing secret: give its endpoint a new secret from \
-                 `tidegate queue rotate-secret {name}`"
+                "a backup has no signing secret: import the old one with `tidegate queue alter {name} \
+                 --signing-secret-file FILE` or give its endpoint a new one from `tidegate queue rotate-secret {name}`"
             ))
         } else if has_dead_letters && (lacks_user || saved.credential_ended) {
             Some("the backup has no valid user for its dead letters: check its runs_as".to_owned())
@@ -259,6 +257,29 @@ impl<'r> QueueRestore<'r> {
             settings.paused = Some(true);
         }
         Ok(QueuePlan { name, saved, sources, settings: Some(settings) })
+    }
+
+    /// Says what to do before a restored push queue is resumed. Such a queue is always restored paused.
+    fn warn_of_pushes(&self, name: &str, settings: &QueueSettings) {
+        let Some(push) = &settings.push else { return };
+        if let Some(user) = &settings.runs_as {
+            self.leave_out(&format!(
+                "the credential of queue {name}: it pushes with all permissions of {user}, even if its key was \
+                 revoked, so check its endpoint"
+            ));
+        }
+        if push.header_names.as_ref().is_some_and(|names| !names.is_empty()) {
+            self.leave_out(&format!(
+                "the push headers of queue {name}, because their values are secret; before you resume the queue, set \
+                 them with `tidegate queue alter {name} {}`",
+                push_flags(push)
+            ));
+        }
+        if settings.paused == Some(true) {
+            self.output.warning(&format!(
+                "queue {name} was paused or disabled at the time of the backup; check its endpoint before you resume it"
+            ));
+        }
     }
 
     /// Checks that a queue which already exists in the cluster does not conflict with the restore.
@@ -303,7 +324,16 @@ impl<'r> QueueRestore<'r> {
     /// has the backed-up queue's settings but a different creation time. It is also paused, and has no acknowledged,
     /// lost or leased records.
     async fn is_unused(&self, queue: &Queue, saved: &QueueBackup) -> Result<bool, Failure> {
+        // A restore sets no headers, and a setting that the backup lacks has got its default.
+        let present = queue.settings.push.clone().unwrap_or_default();
+        let push = saved.settings.push.clone().map(|push| Push {
+            header_names: present.header_names,
+            disable_after_ms: push.disable_after_ms.or(present.disable_after_ms),
+            attempts_topic: push.attempts_topic.or(present.attempts_topic),
+            ..push
+        });
         let as_created = QueueSettings {
+            push,
             topics: Some(saved.topics().filter(|topic| self.has(topic)).cloned().collect()),
             runs_as: queue.settings.runs_as.clone(),
             paused: Some(true),

@@ -175,7 +175,7 @@ fn read_token(text: &str) -> Result<Secret, String> {
 
 /// Returns `text` itself, or the non-empty lines of a file if `text` is `@FILE`. For `@-`, reads only the first line of
 /// standard input, because the rest of standard input may contain records to produce.
-fn lines(text: &str, flag: &str) -> Result<Vec<String>, String> {
+pub(crate) fn lines(text: &str, flag: &str) -> Result<Vec<String>, String> {
     let Some(path) = text.strip_prefix('@') else { return Ok(vec![text.to_owned()]) };
     let refuse = |error: std::io::Error| format!("{flag}: cannot read '{path}': {error}");
     if path == "-" {

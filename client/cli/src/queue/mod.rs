@@ -1,6 +1,7 @@
 //! Implements the `queue` commands, which manage queues and run workers.
 
-mod settings;
+mod jobs;
+pub(crate) mod settings;
 mod show;
 mod work;
 
@@ -11,6 +12,7 @@ use tidegate_transfer::failure::Failure;
 use tidegate_transfer::terminal::numbers::things;
 use tidegate_transfer::terminal::output::Output;
 
+use self::jobs::{JobArguments, RetryArguments};
 use self::settings::{Settings, parse_start};
 use crate::invocation::Invocation;
 use crate::security::words::safe;
@@ -30,9 +32,6 @@ pub(crate) enum QueueCommand {
         /// priority first [default: none]
         #[arg(long, value_name = "ORDER", value_parser = ["none", "key", "priority"], hide_possible_values = true)]
         order: Option<String>,
-        /// Deliver only records that match this CEL expression
-        #[arg(long, value_name = "EXPRESSION")]
-        filter: Option<String>,
         /// Create the queue paused, so that it delivers nothing until `queue resume`
         #[arg(long)]
         paused: bool,
@@ -46,12 +45,13 @@ pub(crate) enum QueueCommand {
     #[command(after_help = "Examples:\n  tidegate queue describe mail")]
     Describe(Name),
     /// Change the settings of a queue
-    #[command(after_help = "Examples:\n  tidegate queue alter mail --lease 2m --max-deliveries 5")]
+    #[command(after_help = "Examples:\n  tidegate queue alter mail --lease 2m --max-deliveries 5\n  \
+        tidegate queue alter hooks --push https://example.com/hooks --push-header Authorization:@token.txt")]
     Alter {
         /// The queue's name
         queue: String,
         /// Stop pushing, and remove the push endpoint and its signing secret
-        #[arg(long, conflicts_with = "push")]
+        #[arg(long, conflicts_with_all = ["push", "signing_secret_file"])]
         no_push: bool,
         #[command(flatten)]
         settings: Box<Settings>,
@@ -104,25 +104,38 @@ pub(crate) enum QueueCommand {
         #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
         limit: usize,
     },
-    /// Show the dead letters that have not been returned to the queue or discarded
-    #[command(after_help = "Examples:\n  tidegate queue dead mail\n  tidegate queue dead mail --from 20 -o ndjson")]
-    Dead {
+    /// Show the delivery state of one job
+    #[command(after_help = "Examples:\n  tidegate queue job mail orders-0@17")]
+    Job(JobArguments),
+    /// Cancel a job, so that it is not delivered again and no longer blocks its key. A dead letter is discarded
+    #[command(after_help = "Examples:\n  tidegate queue cancel mail orders-0@17")]
+    Cancel(JobArguments),
+    /// End the delay or backoff of a job, or the backoff of all failed jobs. A dead letter is returned to the queue
+    #[command(after_help = "Examples:\n  tidegate queue retry mail orders-0@17\n  tidegate queue retry mail --failed")]
+    Retry(RetryArguments),
+    /// Deliver a finished job again, with the same id. A dead letter is returned to the queue
+    #[command(after_help = "Examples:\n  tidegate queue resend hooks orders-0@17")]
+    Resend(JobArguments),
+    /// Send all jobs that are waiting for a retry to the dead-letter topic, which unblocks their keys
+    #[command(after_help = "Examples:\n  tidegate queue dead-letter mail --failed")]
+    DeadLetter {
         /// The queue's name
         queue: String,
-        /// Start at this offset in the dead-letter topic
-        #[arg(long, value_name = "OFFSET")]
-        from: Option<u64>,
-        /// Show at most this number of dead letters
-        #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
-        limit: usize,
+        /// Select all jobs that are waiting for a retry
+        #[arg(long, required = true)]
+        failed: bool,
     },
+    /// Show the dead letters that have not been returned to the queue or discarded
+    #[command(after_help = "Examples:\n  tidegate queue dead mail\n  tidegate queue dead mail --from 20 -o ndjson\n  \
+        tidegate queue dead mail --newest --search timeout")]
+    Dead(DeadArguments),
     /// Return dead letters to the queue, so that they are delivered again
     #[command(after_help = "Examples:\n  tidegate queue redrive mail --all\n  tidegate queue redrive mail 17 18")]
     Redrive(DeadLetterArguments),
     /// Mark dead letters as discarded. The records stay in the dead-letter topic
     #[command(after_help = "Examples:\n  tidegate queue discard mail 17\n  tidegate queue discard mail --before 100")]
     Discard(DeadLetterArguments),
-    /// Create a new signing secret for a queue's pushes. For 24 hours, pushes are also signed with the previous secret
+    /// Create a new signing secret for a queue's pushes. A replaced secret also signs them for another 24 hours
     #[command(after_help = "Examples:\n  tidegate queue rotate-secret hooks")]
     RotateSecret(Name),
     /// Send a signed test request with no records to a queue's push endpoint; exit code 6 if it fails
@@ -136,6 +149,24 @@ pub(crate) enum QueueCommand {
 pub(crate) struct Name {
     /// The queue's name
     queue: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeadArguments {
+    /// The queue's name
+    queue: String,
+    /// Start at this offset in the dead-letter topic
+    #[arg(long, value_name = "OFFSET")]
+    from: Option<u64>,
+    /// List the dead letters from the newest to the oldest
+    #[arg(long)]
+    newest: bool,
+    /// Show only dead letters whose key, value or a header value, such as the error, contains this text
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    search: Option<String>,
+    /// Show at most this number of dead letters
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
+    limit: usize,
 }
 
 #[derive(Debug, clap::Args)]
@@ -175,10 +206,9 @@ pub(crate) fn run(command: &QueueCommand, invocation: &Invocation) -> Result<(),
 
 async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Result<(), Failure> {
     match command {
-        QueueCommand::Create { queue, order, filter, paused, settings } => {
-            let mut settings = settings.to_change();
+        QueueCommand::Create { queue, order, paused, settings } => {
+            let mut settings = settings.to_change().await?;
             settings.order.clone_from(order);
-            settings.filter.clone_from(filter);
             settings.paused = paused.then_some(true);
             let (queue, is_new) = client.ensure_queue(queue, &settings).await?;
             changed(&queue, if is_new { "is created" } else { "exists with these settings" }, output)
@@ -206,13 +236,19 @@ async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Resul
             output.change(&json!({"name": queue, "moved": true}), &format!("queue {queue} is moved"))
         }
         QueueCommand::Peek { queue, state, key, limit } => {
-            let peek = Peek { state: state.clone(), key: key.clone(), offset: None, max_records: Some(*limit) };
-            show::open_records(&client.peek_queue(queue, &peek).await?, output)
+            let peek = Peek { state: state.clone(), key: key.clone(), max_records: Some(*limit), ..Peek::default() };
+            show::open_records(&client.peek_queue(queue, &peek).await?.records, output)
         }
-        QueueCommand::Dead { queue, from, limit } => {
-            let peek = Peek { state: Some("dead".to_owned()), key: None, offset: *from, max_records: Some(*limit) };
-            show::dead_letters(&client.peek_queue(queue, &peek).await?, output)
+        QueueCommand::Job(it) => jobs::show(&client.describe_job(&it.queue, &it.job).await?, output),
+        QueueCommand::Cancel(it) => {
+            jobs::changed(&client.cancel_job(&it.queue, &it.job).await?, "is cancelled", output)
         }
+        QueueCommand::Retry(it) => jobs::retry(client, it, output).await,
+        QueueCommand::Resend(it) => jobs::changed(&client.resend_job(&it.queue, &it.job).await?, "is resent", output),
+        QueueCommand::DeadLetter { queue, .. } => {
+            jobs::counted(client.dead_letter_failed_jobs(queue).await?, "dead-lettered", output)
+        }
+        QueueCommand::Dead(it) => list_dead_letters(client, it, output).await,
         QueueCommand::Redrive(it) => counted(client.redrive(&it.queue, &it.chosen()).await?, "redriven", output),
         QueueCommand::Discard(it) => counted(client.discard(&it.queue, &it.chosen()).await?, "discarded", output),
         QueueCommand::RotateSecret(Name { queue }) => {
@@ -230,7 +266,7 @@ async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Resul
 }
 
 async fn alter(client: &Client, queue: &str, flags: &Settings, no_push: bool, output: &Output) -> Result<(), Failure> {
-    let change = flags.to_change();
+    let change = flags.to_change().await?;
     if change == QueueSettings::default() && !no_push {
         return Err(Failure::Usage("specify a setting to change; --help lists them".to_owned()));
     }
@@ -238,6 +274,30 @@ async fn alter(client: &Client, queue: &str, flags: &Settings, no_push: bool, ou
         client.delete_push(queue).await?;
     }
     changed(&client.alter_queue(queue, &change).await?, "is changed", output)
+}
+
+/// Reads pages of dead letters until it has as many as were asked for, or there are no more.
+async fn list_dead_letters(client: &Client, arguments: &DeadArguments, output: &Output) -> Result<(), Failure> {
+    let DeadArguments { queue, from, newest, search, limit } = arguments;
+    let state = Some("dead".to_owned());
+    let mut peek = Peek { state, offset: *from, newest_first: *newest, search: search.clone(), ..Peek::default() };
+
+    let mut letters = Vec::new();
+    loop {
+        peek.max_records = Some((limit - letters.len()).min(Peek::RECORDS_MAX));
+        let mut page = client.peek_queue(queue, &peek).await?;
+        letters.append(&mut page.records);
+        peek.offset = page.next_offset;
+        if peek.offset.is_none() || letters.len() >= *limit {
+            break;
+        }
+    }
+
+    show::dead_letters(&letters, output)?;
+    if let Some(offset) = peek.offset.filter(|_| !output.format().is_for_programs()) {
+        output.note(&format!("the queue has more dead letters; continue with --from {offset}"));
+    }
+    Ok(())
 }
 
 /// Reports a change to a queue. A new signing secret goes to standard output, so that a script can capture it.

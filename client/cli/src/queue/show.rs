@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use tidegate_client::Record;
-use tidegate_client::queue::{LongKey, PeekedRecord, PushAttempt, Queue, QueueSettings, QueueStatus, QueueTotals};
+use tidegate_client::queue::{
+    LongKey, PeekedRecord, Push, PushAttempt, Queue, QueueSettings, QueueStatus, QueueTotals,
+};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::syntax::time::{shown, took};
 use tidegate_transfer::terminal::numbers::count;
@@ -53,6 +55,7 @@ pub(super) fn describe(queue: &Queue, output: &Output) -> Result<(), Failure> {
         let paused = if queue.settings.paused == Some(true) { ": paused" } else { "" };
         let facts = settings(&queue.settings)
             .into_iter()
+            .chain(queue.settings.push.iter().flat_map(push_settings))
             .chain([("runs as", queue.settings.runs_as.clone())])
             .chain(counters(&status));
         let stalls = status
@@ -70,7 +73,7 @@ pub(super) fn describe(queue: &Queue, output: &Output) -> Result<(), Failure> {
     })
 }
 
-fn settings(settings: &QueueSettings) -> [(&'static str, Option<String>); 8] {
+fn settings(settings: &QueueSettings) -> [(&'static str, Option<String>); 7] {
     let time = |millis: Option<u64>| amount::millis(millis.unwrap_or(0).cast_signed());
     let backoff = settings.backoff.clone().unwrap_or_default();
     let factor = backoff.factor.unwrap_or(1.0);
@@ -86,11 +89,20 @@ fn settings(settings: &QueueSettings) -> [(&'static str, Option<String>); 8] {
         ("deliveries", deliveries),
         ("backoff", Some(format!("{}, times {factor}, at most {}", time(backoff.first_ms), time(backoff.max_ms)))),
         ("dead letters", dead_letters),
-        ("push", settings.push.as_ref().map(|push| push.url.clone())),
     ]
 }
 
-fn counters(status: &QueueStatus) -> [(&'static str, Option<String>); 4] {
+fn push_settings(push: &Push) -> [(&'static str, Option<String>); 4] {
+    let disable_after = |millis: i64| if millis < 0 { "never".to_owned() } else { amount::millis(millis) };
+    [
+        ("push", Some(push.url.clone())),
+        ("headers", push.header_names.as_ref().map(|names| names.join(", ")).filter(|names| !names.is_empty())),
+        ("disable after", push.disable_after_ms.map(disable_after)),
+        ("attempts in", push.attempts_topic.clone().filter(|topic| !topic.is_empty())),
+    ]
+}
+
+fn counters(status: &QueueStatus) -> [(&'static str, Option<String>); 5] {
     let text = |counters: &[(u64, &str)]| {
         let parts = counters
             .iter()
@@ -99,7 +111,7 @@ fn counters(status: &QueueStatus) -> [(&'static str, Option<String>); 4] {
         Some(Vec::from_iter(parts).join(", ")).filter(|text| !text.is_empty())
     };
     let QueueStatus { unread, ready, blocked, delayed, leased, dead_lettering, .. } = *status;
-    let QueueTotals { acknowledged, dead, expired, compacted, lost, skipped } = status.totals;
+    let QueueTotals { acknowledged, dead, expired, compacted, lost, skipped, cancelled } = status.totals;
     let open = text(&[
         (unread, "unread"),
         (ready, "ready"),
@@ -116,9 +128,11 @@ fn counters(status: &QueueStatus) -> [(&'static str, Option<String>); 4] {
         (compacted, "compacted"),
         (lost, "lost"),
         (skipped, "skipped"),
+        (cancelled, "cancelled"),
     ]);
     [
         ("last push", status.push.as_ref().and_then(|push| push.attempts.first()).map(answer)),
+        ("failing since", status.push.as_ref().and_then(|push| push.failing_since).map(shown)),
         ("workers", text(&[(status.waiting_workers, "waiting"), (status.share_consumers, "share consumers")])),
         ("open", open.or_else(|| Some("nothing".to_owned()))),
         ("ended", ended),
@@ -154,10 +168,11 @@ pub(super) fn open_records(records: &[PeekedRecord], output: &Output) -> Result<
 }
 
 pub(super) fn dead_letters(letters: &[PeekedRecord], output: &Output) -> Result<(), Failure> {
-    records_table(letters, output, &["OFFSET", "RECORD", "KEY", "VALUE", "REASON", "ERROR"], |it| {
+    records_table(letters, output, &["OFFSET", "TIME", "RECORD", "KEY", "VALUE", "REASON", "ERROR"], |it| {
         let offset = Field::number(it.dead_letter_offset.unwrap_or(0));
+        let time = Field::from(listed(it.dead_at.map(shown)));
         let why = ["tg-reason", "__dlq.errors.message"].map(|name| header(&it.record, name));
-        [offset].into_iter().chain(common(it)).chain(why).collect()
+        [offset, time].into_iter().chain(common(it)).chain(why).collect()
     })
 }
 

@@ -10,7 +10,7 @@
 pub(crate) mod acl;
 pub(crate) mod login;
 pub(crate) mod producer;
-mod prompt;
+pub(crate) mod prompt;
 pub(crate) mod quota;
 pub(crate) mod token;
 pub(crate) mod user;

@@ -31,7 +31,7 @@ impl Drop for NoEcho {
 }
 
 /// Reads a secret that is not empty. `what` is its name in the prompt and in errors.
-pub(super) async fn secret(what: &str) -> Result<Secret, Failure> {
+pub(crate) async fn secret(what: &str) -> Result<Secret, Failure> {
     let line = read(what).await.map_err(|error| Failure::Local(format!("cannot read the {what}: {error}")))?;
     match line.trim_end_matches(['\r', '\n']) {
         "" => Err(Failure::Usage(format!("the {what} is empty: type it, or write it to standard input"))),

@@ -186,7 +186,8 @@ pub(super) const PUT_QUEUE: &str = concat!(
     r#""settings":{"topics":["t"],"filter":"true","lease_ms":100,"dead_letter_topic":"d","#,
     r#""rules":{"order":"key","max_deliveries":7,"backoff":{"first_ms":8,"factor":1.5,"max_ms":9},"#,
     r#""on_expiry":"dead_letter","is_paused":true},"#,
-    r#""push":{"url":"https://h","concurrency":1,"max_records":1,"timeout_ms":100,"format":"raw"}},"#,
+    r#""push":{"url":"https://h","concurrency":1,"max_records":1,"timeout_ms":100,"format":"raw","#,
+    r#""headers":{"a":"b"},"disable_after_ms":1000,"attempts_topic":"a"}},"#,
     r#""signing_keys":[{"bytes":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"ends_at":10}],"#,
     r#""earlier_dead_letter_topics":["00000000-0000-0000-0000-00000000000b"]}}"#,
 );

@@ -12,8 +12,8 @@ use tidegate_model::marker::Marker;
 use tidegate_model::metadata::queue::{QueueId, Start};
 use tidegate_model::queues::Grant;
 use tidegate_model::queues::{AckType, DeadLetter, Outcome, Receipt};
-use tidegate_model::queues::{Address, Counts, End, Loss, SourceIndex, Totals};
-use tidegate_model::queues::{DeadLetterChoice, Scan};
+use tidegate_model::queues::{Address, Attempt, Counts, End, Loss, SourceIndex, Totals};
+use tidegate_model::queues::{BackoffEnd, DeadLetterChoice, JobAction, JobState, Scan};
 use tidegate_model::queues::{OpenRecord, RecordState};
 use tidegate_model::security::Credential;
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerEpoch, Timestamp, TopicId, TopicName};
@@ -74,12 +74,24 @@ pub enum QueueCall {
     Export(PartId),
     /// Imports one part of a snapshot of the queue's state. Returns [`Reply::Done`].
     Import(ImportedPart),
-    /// Delivers dead letters again (a redrive), or discards them. `log` is the state of the dead-letter partition.
+    /// Delivers dead letters again (a redrive), or discards them. Returns [`Reply::Count`].
     Choose {
-        of: PartitionRef,
-        log: LogState,
+        log: SourceLog,
         offsets: Vec<Range<Offset>>,
         choice: DeadLetterChoice,
+    },
+    /// Looks up the record at an offset, and applies `action` to it.
+    Job {
+        log: SourceLog,
+        offset: Offset,
+        action: Option<JobAction>,
+    },
+    /// Ends the wait of all records that are waiting for a retry. Returns [`Reply::Count`].
+    EndBackoffs(BackoffEnd),
+    /// Reports offsets that have no committed record. Returns [`Reply::Done`].
+    SkipGaps {
+        log: SourceLog,
+        gaps: Vec<Range<Offset>>,
     },
     Heartbeat(Heartbeat),
     /// Sent by the task that reads the queue's partitions. The task reports the records that it has read, and gets a
@@ -111,6 +123,20 @@ pub enum QueueCall {
     },
     /// Updates the status of the queue's webhook deliveries. Returns [`Reply::Done`].
     ReportPush(PushStatus),
+    /// Reports since when the push endpoint has accepted no record, or `None` if it is working. The reply has the
+    /// earliest time that was reported since the endpoint last worked. `revision` identifies the queue's definition.
+    PushesFailing {
+        revision: u64,
+        since: Option<Timestamp>,
+    },
+}
+
+/// A partition that a queue reads, with the state in which the caller has seen its log.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SourceLog {
+    pub of: PartitionRef,
+    pub has_dead_letters: bool,
+    pub state: LogState,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -127,8 +153,14 @@ pub enum Reply {
     Needed(Vec<(PartitionRef, Offset)>),
     Unfinished(Vec<Position>),
     Export(ExportedPart),
-    /// The number of dead letters that this call has redriven or discarded.
-    Choose(u64),
+    /// The number of records that this call has changed.
+    Count(u64),
+    Job {
+        /// The record's state before the change.
+        state: JobState,
+        is_changed: bool,
+    },
+    PushesFailing(Option<Timestamp>),
     Heartbeat(Membership),
     /// Which offsets to read next for the queue; `None` if the wait ended without a change.
     Scan(Option<ScanPlan>),
@@ -155,7 +187,7 @@ pub struct AcquireRequest {
     pub max_records: usize,
     pub per_key: usize,
     pub lease_ms: u32,
-    pub isolates_failures: bool,
+    pub only: Option<Attempt>,
     /// If set, the worker receives records only from these partitions. Dead letters that an operator has sent back for
     /// redelivery are exempt from this restriction.
     pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
@@ -246,6 +278,9 @@ pub struct ScanResults {
     /// The log start offsets.
     pub starts: BTreeMap<SourceIndex, Offset>,
     pub scans: Vec<Scan>,
+    /// The topics in which the queue has read all records from before partitions were added, each with the partition
+    /// count that followed.
+    pub partition_counts: BTreeMap<TopicId, u32>,
 }
 
 impl ScanResults {
@@ -256,7 +291,7 @@ impl ScanResults {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.truncated.is_empty() && self.starts.is_empty() && self.scans.is_empty()
+        self.truncated.is_empty() && self.starts.is_empty() && self.scans.is_empty() && self.partition_counts.is_empty()
     }
 }
 
@@ -271,6 +306,8 @@ pub struct ScanPlan {
     pub is_partial: bool,
     /// The memory of the queue in bytes.
     pub memory: usize,
+    /// See [`State::partition_counts`](tidegate_model::queues::State::partition_counts).
+    pub partition_counts: BTreeMap<TopicId, u32>,
 }
 
 impl ScanPlan {
@@ -287,6 +324,8 @@ pub struct PlannedSource {
     /// The offset after the last one that the queue has read or skipped; see
     /// [`State::known_end`](tidegate_model::queues::State::known_end).
     pub known_end: Offset,
+    /// The first offset that the queue has yet to read.
+    pub first_unread: Option<Offset>,
     /// The offsets to read next. `None` if nothing is unread, or if the queue cannot hold more records; see
     /// [`Queue::wanted`](tidegate_model::queues::Queue::wanted).
     pub wanted: Option<Range<Offset>>,
@@ -330,6 +369,7 @@ pub struct Description {
     pub summary: Summary,
     pub longest_keys: Vec<(OpenRecord, usize)>,
     pub push: Option<PushStatus>,
+    pub pushes_failing_since: Option<Timestamp>,
     pub members: Vec<ShareMember>,
 }
 
@@ -373,7 +413,7 @@ impl StallCause {
 /// The status of a queue's push delivery. It is reset when the coordinator moves to another node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushStatus {
-    /// Whether the circuit breaker is open, so that only probe requests are sent.
+    /// Whether the circuit breaker is open, which limits retries to one per second.
     pub is_breaker_open: bool,
     /// The current limit on concurrent requests to the webhook.
     pub window: u32,

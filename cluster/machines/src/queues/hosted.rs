@@ -2,21 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tidegate_model::error::{Error, QueueError};
-use tidegate_model::log_state::{LogState, PartitionRef};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::metadata::queue::{QueueDefinition, Start};
-pub(crate) use tidegate_model::queues::DeadLetterChoice;
 pub(crate) use tidegate_model::queues::{AckType, Outcome, Receipt};
 use tidegate_model::queues::{Counts, Receive, SourceIndex};
 pub(crate) use tidegate_model::queues::{Limit, Now, Queue};
 pub(crate) use tidegate_model::queues::{RecordState, SORTED_RECORDS_MAX};
 use tidegate_model::security::Credential;
-use tidegate_types::Offset;
+use tidegate_types::Timestamp;
 use tokio::sync::oneshot;
 
 use super::calls::{
@@ -48,7 +45,7 @@ const READY_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct HostedQueue {
     pub(super) definition: Arc<QueueDefinition>,
     pub(super) queue: Queue,
-    sources: Sources,
+    pub(super) sources: Sources,
     snapshots: Snapshots,
     /// The version of the plan that tells the scanner task which offsets to read. It changes whenever that plan may be
     /// out of date.
@@ -128,6 +125,12 @@ impl HostedQueue {
     }
 
     pub(super) fn refresh(&mut self, definition: &Arc<QueueDefinition>, image: &MetadataImage) {
+        let url = |definition: &QueueDefinition| definition.settings.push.as_ref().map(|push| push.url.clone());
+        let is_changed = self.definition.revision != definition.revision;
+        if definition.settings.rules.is_paused || (is_changed && url(definition) != url(&self.definition)) {
+            self.queue.set_pushes_failing_since(None);
+        }
+
         self.definition = Arc::clone(definition);
         let was_paused = self.queue.rules.is_paused;
         self.queue.set_rules(definition.settings.rules);
@@ -136,6 +139,8 @@ impl HostedQueue {
         }
         if definition.settings.push.is_none() {
             self.push = None;
+        }
+        if definition.settings.push.is_none() || definition.settings.rules.is_paused {
             self.errors.remove(&StallCause::Push);
         }
     }
@@ -155,7 +160,10 @@ impl HostedQueue {
             QueueCall::Unfinished { .. } => 10 * (fifos_and_timers + blocked).min(SORTED_RECORDS_MAX),
             QueueCall::Export(part) if part.index == 0 => 10 * fifos_and_timers + blocked,
             QueueCall::Import(part) if part.id.index == 0 => part.sources.len() * fifos_and_timers,
-            QueueCall::Describe | QueueCall::Peek { .. } => fifos_and_timers,
+            QueueCall::Describe | QueueCall::Peek { .. } | QueueCall::EndBackoffs(_) => fifos_and_timers,
+            QueueCall::Job { action: None, .. } => fifos_and_timers + blocked,
+            // A change makes several passes.
+            QueueCall::Job { action: Some(_), .. } => 4 * (fifos_and_timers + blocked),
             _ => 0,
         }
     }
@@ -171,21 +179,13 @@ impl HostedQueue {
             QueueCall::DeadLetter { ends, reported, from, wait } => {
                 ends.into_iter().for_each(|(serial, end)| self.queue.finish_dead_letter(serial, end));
                 reported.iter().for_each(|(source, loss)| self.queue.loss_reported(*source, loss));
-                let Some(dead_letter_batch) = self.dead_letter_batch(from) else {
-                    let (sender, reply) = oneshot::channel();
-                    self.dead_letter_writer = Some(sender);
-                    return Ok(CallResponse::Later {
-                        reply,
-                        at_most: wait,
-                        otherwise: Reply::DeadLetter(DeadLetterBatch::default()),
-                    });
-                };
-                Reply::DeadLetter(dead_letter_batch)
+                return Ok(self.next_dead_letters(from, wait));
             }
             QueueCall::Describe => Reply::Describe(Box::new(Description {
                 summary: self.summary(),
                 longest_keys: self.queue.state().longest_keys(KEYS_SHOWN),
                 push: self.push.clone(),
+                pushes_failing_since: self.queue.state().pushes_failing_since(),
                 members: self.members.all().cloned().collect(),
             })),
             QueueCall::Peek { state, keys, most } => self.peek(state, keys, most),
@@ -205,7 +205,11 @@ impl HostedQueue {
                 self.snapshots.import(&mut self.queue, &self.sources, part).map(|()| Reply::Done)?
             }
             QueueCall::Seek { positions } => self.seek(positions).map(|()| Reply::Done)?,
-            QueueCall::Choose { of, log, offsets, choice } => Reply::Choose(self.choose(&of, &log, &offsets, choice)?),
+            QueueCall::Choose { log, offsets, choice } => self.choose(&log, &offsets, choice)?,
+            QueueCall::Job { log, offset, action } => self.job(&log, offset, action)?,
+            QueueCall::EndBackoffs(end) => Reply::Count(self.queue.end_backoffs(end)),
+            QueueCall::SkipGaps { log, gaps } => self.skip_gaps(&log, &gaps)?,
+            QueueCall::PushesFailing { revision, since } => self.note_failing_pushes(revision, since)?,
             QueueCall::Heartbeat(beat) => {
                 let topics = &self.definition.settings.topics;
                 Reply::Heartbeat(self.members.beat(beat, topics, image, self.queue.now.instant)?)
@@ -281,7 +285,7 @@ impl HostedQueue {
     }
 
     fn serve(&mut self, worker: Worker) -> Option<Worker> {
-        let AcquireRequest { request, max_records, per_key, lease_ms, isolates_failures, .. } = worker.acquire;
+        let AcquireRequest { request, max_records, per_key, lease_ms, only, .. } = worker.acquire;
         let holder = &worker.acquire.holder;
         let may_use = |index| {
             self.sources.active.get(&index).is_some_and(|source| {
@@ -289,7 +293,7 @@ impl HostedQueue {
                 source.is_readable() && asked.is_none_or(|asked| asked.contains(&(source.of.id, source.of.partition)))
             })
         };
-        let receive = Receive { holder, request: Some(request), max_records, per_key, lease_ms, isolates_failures };
+        let receive = Receive { holder, request: Some(request), max_records, per_key, lease_ms, only };
         let grant = self.queue.receive(receive, may_use);
         if grant.is_empty() {
             return Some(worker);
@@ -320,6 +324,9 @@ impl HostedQueue {
 
         let changed = BTreeSet::from_iter(results.sources().chain(paused));
 
+        // The scanner's offsets for the order of keys are invalid after a truncation.
+        let needs_new_plan = !results.truncated.is_empty() || !results.partition_counts.is_empty();
+
         // A rejected scan result changes nothing, and the next plan tells the scanner where to continue.
         for (source, Start { offset, epoch }) in results.truncated {
             let _ = self.queue.truncate(source, offset, epoch);
@@ -330,9 +337,16 @@ impl HostedQueue {
         for scan in results.scans {
             let _ = self.queue.scan(scan);
         }
+        for (&topic, &partitions) in &results.partition_counts {
+            self.queue.set_partition_count(topic, Some(partitions));
+        }
+        if needs_new_plan {
+            self.replan();
+        }
 
         // The work for one record must not grow with the number of partitions.
-        let plan = if self.queue.has_room() { self.plan_of(changed, true) } else { self.plan() };
+        let is_partial = self.queue.has_room() && !needs_new_plan;
+        let plan = if is_partial { self.plan_of(changed, true) } else { self.plan() };
         CallResponse::Now(Reply::Scan(Some(plan)))
     }
 
@@ -347,15 +361,26 @@ impl HostedQueue {
         let sources = online.filter_map(|index| {
             let source = self.sources.reference(&self.queue, index)?;
             let known_end = self.queue.state().known_end(index);
-            Some(PlannedSource { index, source, known_end, wanted: self.queue.wanted(index) })
+            let first_unread = self.queue.state().unread(index).map(|offsets| offsets.start);
+            Some(PlannedSource { index, source, known_end, first_unread, wanted: self.queue.wanted(index) })
         });
 
         let memory = self.queue.state().memory() + self.snapshots.memory() + self.sources.active.len() * SOURCE_BYTES;
-        ScanPlan { generation: self.generation, sources: sources.collect(), is_partial, memory }
+        let partition_counts = self.queue.state().partition_counts().clone();
+        ScanPlan { generation: self.generation, sources: sources.collect(), is_partial, memory, partition_counts }
     }
 
-    fn replan(&mut self) {
+    pub(super) fn replan(&mut self) {
         self.generation = self.generation.wrapping_add(1);
+    }
+
+    fn next_dead_letters(&mut self, from: u64, wait: Duration) -> CallResponse<Reply> {
+        if let Some(batch) = self.dead_letter_batch(from) {
+            return CallResponse::Now(Reply::DeadLetter(batch));
+        }
+        let (sender, reply) = oneshot::channel();
+        self.dead_letter_writer = Some(sender);
+        CallResponse::Later { reply, at_most: wait, otherwise: Reply::DeadLetter(DeadLetterBatch::default()) }
     }
 
     /// The next records to copy to the dead-letter topic, and the lost records to report there; `None` if there are
@@ -415,24 +440,13 @@ impl HostedQueue {
         Ok(())
     }
 
-    fn choose(
-        &mut self,
-        of: &PartitionRef,
-        log: &LogState,
-        offsets: &[Range<Offset>],
-        choice: DeadLetterChoice,
-    ) -> Result<u64, Error> {
-        let index = self.sources.index_of(of, true).ok_or(Error::LeaderUnavailable)?;
-        let seen_in = self.queue.read_in(index).filter(|epoch| *epoch <= log.epoch).ok_or(Error::LeaderUnavailable)?;
-        self.replan();
-
-        let known_end = self.queue.state().known_end(index);
-        let kept = log.resume_at(known_end, Some(seen_in));
-        if kept < known_end && seen_in < log.epoch {
-            self.queue.truncate(index, kept, log.epoch).map_err(QueueError::from)?;
+    fn note_failing_pushes(&mut self, revision: u64, since: Option<Timestamp>) -> Result<Reply, Error> {
+        if revision != self.definition.revision {
+            return Err(Error::LeaderUnavailable);
         }
-        self.queue.trim(&[(index, log.log_start)].into()).map_err(QueueError::from)?;
-        Ok(self.queue.choose_dead_letters(index, offsets, log.epoch, choice).map_err(QueueError::from)?)
+        let since = since.map(|since| self.queue.state().pushes_failing_since().unwrap_or(since).min(since));
+        self.queue.set_pushes_failing_since(since);
+        Ok(Reply::PushesFailing(since))
     }
 
     pub(super) fn summary(&self) -> Summary {
@@ -499,8 +513,9 @@ impl HostedQueue {
                 _ => self.lease(worker).inspect(|it| without_records.extend(it.acquire.partitions.iter().flatten())),
             };
             self.store(records);
-            // If a worker that accepts any partition gets nothing, neither will the others.
-            let is_last = unserved.as_ref().is_some_and(|worker| worker.acquire.partitions.is_none());
+            // If a worker that accepts any record gets nothing, neither will the others.
+            let is_last =
+                unserved.as_ref().is_some_and(|it| it.acquire.partitions.is_none() && it.acquire.only.is_none());
             passed.extend(unserved);
             if is_last {
                 break;
@@ -538,7 +553,8 @@ fn explain(limit: Limit) -> &'static str {
         Limit::WaitingBytes => "undelivered records fill the queue's memory limit, so no more records are read",
         Limit::Leased => "the limit on leased records is reached; delivery resumes when some leases end",
         Limit::InFlight => {
-            "too many records are leased, awaiting a retry or being dead-lettered, so no new records are delivered"
+            "too many records are leased, awaiting a retry or being dead-lettered, so no new records are delivered; \
+             to make room, retry or dead-letter the records that are in backoff"
         }
     }
 }

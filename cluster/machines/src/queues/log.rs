@@ -31,6 +31,8 @@ pub(super) const LOG_BYTES_MIN: usize = 8 << 20;
 /// How many bytes of checkpoint data are added to one write of the coordinator's log. Client requests in the same write
 /// must wait until that data is written, so a large checkpoint is spread over several writes.
 const STEP_BYTES: usize = 1 << 20;
+/// Visiting this many entries of a queue takes about as long as replaying one byte of the log.
+const VISITS_PER_BYTE: usize = 20;
 /// The size of a record without its value.
 const RECORD_BYTES: usize = 64;
 
@@ -190,6 +192,12 @@ impl Checkpoints {
     pub(super) fn note_all(&mut self, first: Offset, records: &[LogRecord]) {
         self.end = first.checked_add(records.len() as u64).unwrap_or(Offset::MAX);
         self.log_bytes += records.iter().map(LogRecord::bytes).sum::<usize>();
+    }
+
+    /// Notes a change that is small in the log, but whose replay visits this many entries of a queue. Without this, a
+    /// day of such changes could delay a failover by minutes.
+    pub(super) fn note_slow_change(&mut self, visits: usize) {
+        self.log_bytes += visits / VISITS_PER_BYTE;
     }
 
     /// Whether the coordinator should write, or continue writing, checkpoints (full copies of its queues' state). New

@@ -11,6 +11,7 @@ use tidegate_model::marker::Marker;
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::metadata::queue::{QueueDefinition, QueueId};
 pub(crate) use tidegate_model::queues::InvalidEvent;
+use tidegate_model::queues::JobAction;
 use tidegate_model::queues::{Now, Queue, QueueLimits, Receipt, State};
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset, Outcome, PartitionIndex, ProducerEpoch, Record};
 use tokio::time::Instant;
@@ -191,10 +192,11 @@ impl StateMachine for QueueCoordinator {
         std::mem::take(&mut self.trims)
     }
 
-    /// Whether a request is safe to retry. All are, except a seek: repeating it would redeliver the records that were
-    /// acknowledged since the first attempt.
+    /// Whether a request is safe to retry. All are, except a seek and a resend: repeating them would redeliver the
+    /// records that were acknowledged since the first attempt.
     fn is_repeatable(call: &Call) -> bool {
-        !matches!(call, Call::Queue { call, .. } if matches!(**call, QueueCall::Seek { .. }))
+        let Call::Queue { call, .. } = call else { return true };
+        !matches!(**call, QueueCall::Seek { .. } | QueueCall::Job { action: Some(JobAction::Resend), .. })
     }
 
     fn expire(&mut self, batch: &mut CallBatch) {
@@ -285,7 +287,12 @@ impl QueueCoordinator {
         if let QueueCall::Lock { producer, number, receipts } = &call {
             return self.lock(id, (*producer, *number), receipts, batch).map(|()| CallResponse::Now(Reply::Done));
         }
-        self.query_limiter.admit(self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call)), batch.now)?;
+        let visits = self.queues.get(&id).map_or(0, |hosted| hosted.visits(&call));
+        self.query_limiter.admit(visits, batch.now)?;
+        if matches!(call, QueueCall::Job { action: Some(_), .. } | QueueCall::EndBackoffs(_)) {
+            self.checkpoints.note_slow_change(visits);
+        }
+
         let image = Arc::clone(&self.image);
         let hosted = self.touch(id, batch)?;
         let answer = hosted.answer(call, &image);

@@ -8,11 +8,13 @@
 //! | receive | the scan of its records, and its lease | no lease, or a lease that a retry receives |
 //! | ack, nack, extend, release | its event | the lease, which runs its full length again |
 //! | reject | that the record is being dead-lettered | the same |
+//! | cancel, retry or resend a job | its event | the job, changed or unchanged |
 //!
 //! | file | subject |
 //! |---|---|
 //! | `machine` | the queues of the partition, and their transactions |
 //! | `hosted` | one queue: its calls, and its waiting workers and tasks |
+//! | `jobs` | the calls that change single records or dead letters |
 //! | `sources`, `members` | the partitions that a queue reads; Kafka's share consumers |
 //! | `query_limiter` | the limit for calls that visit all records |
 //! | `log` | the records of the partition, their replay, and checkpoints |
@@ -20,6 +22,7 @@
 
 pub mod calls;
 mod hosted;
+mod jobs;
 mod log;
 mod machine;
 mod members;

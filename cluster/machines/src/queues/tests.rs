@@ -44,8 +44,7 @@ fn queue(keys: usize) -> Queue {
 }
 
 fn finish_one(queue: &mut Queue) {
-    let request =
-        Receive { holder: "w", request: None, max_records: 1, per_key: 1, lease_ms: 100, isolates_failures: false };
+    let request = Receive { holder: "w", request: None, max_records: 1, per_key: 1, lease_ms: 100, only: None };
     let grant = queue.receive(request, |_| true);
     queue.settle(grant[0].receipt, AckType::Ack, None);
 }

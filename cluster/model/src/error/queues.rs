@@ -16,6 +16,9 @@ pub enum QueueError {
          retry shortly"
     )]
     Unknown,
+    /// The queue's topics have no record with this id or position.
+    #[error("the queue has no job '{0}'; it may have been deleted from its topic")]
+    JobNotFound(String),
     /// The name for a queue is already used by a consumer group.
     #[error("'{0}' is the name of a consumer group; choose another name for the queue")]
     NameOfGroup(GroupId),
@@ -59,6 +62,7 @@ impl QueueError {
     pub(super) const fn code(&self) -> ErrorCode {
         match self {
             Self::NotFound(_) | Self::Unknown => ErrorCode::QueueNotFound,
+            Self::JobNotFound(_) => ErrorCode::RecordNotFound,
             Self::NameOfGroup(_) | Self::NameOfQueue(_) => ErrorCode::NameInUse,
             Self::InvalidReceipt => ErrorCode::InvalidReceipt,
             Self::SnapshotInterrupted => ErrorCode::SnapshotInterrupted,

@@ -45,6 +45,9 @@ pub struct QueueDefinition {
     /// for redelivery.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub earlier_dead_letter_topics: BTreeSet<TopicId>,
+    /// Why the cluster has disabled the push endpoint and paused the queue. Resuming the queue clears it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disabled_because: Option<String>,
 }
 
 /// The identity whose permissions a queue uses to write dead letters and call its webhook. This is the identity of the
@@ -75,6 +78,11 @@ impl QueueSettings {
     pub fn has_destination(&self) -> bool {
         self.push.is_some() || self.dead_letter_topic.is_some()
     }
+
+    /// The topics to which the queue writes: its dead-letter topic, and the topic for its push attempts.
+    pub fn written_topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.dead_letter_topic.iter().chain(self.push.iter().flat_map(|push| &push.attempts_topic))
+    }
 }
 
 /// A position in a partition.
@@ -91,7 +99,8 @@ pub struct Start {
 pub struct QueueSettings {
     /// The topics that the queue reads. A topic that is deleted and created again is read from the beginning.
     pub topics: BTreeSet<TopicName>,
-    /// A CEL expression that selects the queue's records. It cannot be changed after the queue is created.
+    /// A CEL expression that selects the queue's records. A change applies to the records that the queue has not read
+    /// yet.
     pub filter: Option<String>,
     /// The default time that a worker has to acknowledge a record before it is delivered again. A worker can override
     /// it in its receive request.
@@ -191,6 +200,24 @@ pub struct Push {
     pub timeout_ms: u32,
     /// The form of the body.
     pub format: PushFormat,
+    /// The headers that are added to each request.
+    pub headers: PushHeaders,
+    /// The queue is paused once the endpoint has accepted no record for this long. `None` never pauses it.
+    pub disable_after_ms: Option<u32>,
+    /// The topic that receives one record for each request.
+    pub attempts_topic: Option<TopicName>,
+}
+
+/// The custom headers of a queue's push requests, by their names in lower case. The values are secret.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PushHeaders(pub BTreeMap<String, String>);
+
+impl fmt::Debug for PushHeaders {
+    /// Keeps the values out of logs.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(headers) = self;
+        f.debug_set().entries(headers.keys()).finish()
+    }
 }
 
 /// The body format of the HTTP requests that a queue sends to its webhook.
@@ -204,10 +231,10 @@ pub enum PushFormat {
 }
 
 /// The secret with which a queue signs its webhook requests, so that the endpoint can verify them.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SigningKey {
-    /// Random bytes.
-    pub bytes: [u8; 32],
+    /// The secret itself: 24 to 64 bytes.
+    pub bytes: Vec<u8>,
     /// When the key stops being used; `None` until a newer key replaces it.
     pub ends_at: Option<Timestamp>,
 }

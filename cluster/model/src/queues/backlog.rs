@@ -96,6 +96,12 @@ impl Backlog {
         self.iter().take(if self.is_mixed { self.len } else { 1 }).map(|record| record.address)
     }
 
+    pub(super) fn contains(&self, address: Address) -> bool {
+        let is_beyond = |other: Address| other.source != address.source || other.offset > address.offset;
+        let mut candidates = self.iter().take_while(|record| self.is_mixed || !is_beyond(record.address));
+        candidates.any(|record| record.address == address)
+    }
+
     fn put(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.bytes.push_back(number.to_le_bytes()[0] | 0x80);

@@ -27,10 +27,18 @@ impl State {
         let sources = self.sources().zip(&self.sources).flat_map(|((source, id), known)| {
             let marks = known.marks.iter();
             let marks = marks.map(move |(at, mark)| Event::Marked { source, offsets: at.clone(), mark: Some(*mark) });
-            let rest =
-                [Event::ReadIn { source, epoch: known.epoch }, Event::Unreported { source, loss: known.loss.clone() }];
+            let rest = [
+                Event::ReadIn { source, epoch: known.epoch },
+                Event::Unreported { source, loss: known.loss.clone() },
+                Event::Trimmed { source, start: known.start },
+            ];
             [Event::SourceAdded(id)].into_iter().chain(marks).chain(rest)
         });
+        let counts = self.partition_counts.iter();
+        let counts = counts.map(|(topic, count)| Event::Partitioned { topic: *topic, partitions: Some(*count) });
+        // The rules come before the records, so that they do not reschedule them.
+        let rules = self.retry_rules.map(Event::RetryRulesChanged);
+        let head = sources.chain(counts).chain(rules).chain([Event::PushesFailing(self.pushes_failing_since)]);
         let totals = self.totals.iter().map(|(end, count)| Event::Counted { end: *end, count: *count });
         let leases = self.leases.iter().map(|(number, lease)| Event::Granted { number: *number, lease: lease.clone() });
 
@@ -50,6 +58,6 @@ impl State {
         let locks = self.locks.iter().map(|(address, id)| Event::Locked { address: *address, producer_id: Some(*id) });
         let numbers = Event::Numbered { next_lease: self.next_lease, next_serial: self.next_serial };
 
-        sources.chain(totals).chain(leases).chain(in_flight).chain(locks).chain(backlogs).chain(timers).chain([numbers])
+        head.chain(totals).chain(leases).chain(in_flight).chain(locks).chain(backlogs).chain(timers).chain([numbers])
     }
 }

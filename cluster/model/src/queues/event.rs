@@ -8,12 +8,13 @@
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{LeaderEpoch, Offset, Timestamp};
+use tidegate_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::backlog::Backlog;
 use super::terms::{Address, End, FifoId, InFlight, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer};
+use crate::metadata::queue::Backoff;
 
-const VERSION: u8 = 0;
+const VERSION: u8 = 1;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Event {
@@ -76,6 +77,7 @@ pub(super) enum Event {
     },
     Failed {
         address: Address,
+        at: Timestamp,
         is_timeout: bool,
         error: Option<Box<str>>,
     },
@@ -104,6 +106,36 @@ pub(super) enum Event {
         address: Address,
         producer_id: Option<i64>,
     },
+    /// Records an unsuccessful delivery that does not count as a failure.
+    Postponed {
+        address: Address,
+        at: Timestamp,
+        error: Option<Box<str>>,
+    },
+    /// Applies new rules to the records that are waiting for a retry.
+    RetryRulesChanged(RetryRules),
+    /// Moves all records that are waiting for a retry to another stage.
+    BackoffsEnded(Stage),
+    /// Records a partition's log start offset.
+    Trimmed {
+        source: SourceIndex,
+        start: Offset,
+    },
+    /// Records the partition count by which the keys were distributed over the part of a topic that the queue is
+    /// reading. `None` stands for the topic's original count.
+    Partitioned {
+        topic: TopicId,
+        partitions: Option<u32>,
+    },
+    /// Records since when the push endpoint has accepted no record; `None` if it is working.
+    PushesFailing(Option<Timestamp>),
+}
+
+/// The settings that determine whether and when a failed record is delivered again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RetryRules {
+    pub(super) backoff: Backoff,
+    pub(super) max_deliveries: Option<u32>,
 }
 
 /// A list of changes to a queue's state that is stored atomically.

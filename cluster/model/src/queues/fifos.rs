@@ -12,7 +12,7 @@ use std::ops::{Bound, Range};
 use tidegate_types::Offset;
 
 use super::backlog::{Backlog, BacklogEntry};
-use super::terms::{Address, FifoId, Priority, SourceIndex};
+use super::terms::{Address, Attempt, FifoId, Position, Priority, SourceIndex};
 
 /// The estimated memory of one FIFO with its index entries, excluding its records and assuming half-full B-tree nodes.
 const FIFO_BYTES: usize = 400;
@@ -23,6 +23,7 @@ const FIFO_BYTES: usize = 400;
 pub(super) struct InFlightEntry {
     pub(super) address: Address,
     pub(super) is_ready: bool,
+    pub(super) attempt: Attempt,
 }
 
 /// Decides which of a queue's delivery lists (FIFOs) supplies the next record. Among the lists with a ready record, the
@@ -47,6 +48,8 @@ struct ReadyRecords {
     rank: Rank,
     source: SourceIndex,
     count: usize,
+    has_first_attempt: bool,
+    has_retry: bool,
 }
 
 #[derive(Debug, Default)]
@@ -58,8 +61,11 @@ pub(super) struct Fifos {
     ///
     /// A list for one record key holds all of that key's in-flight records, so that they block its later records. Any
     /// other list holds only those that are ready for redelivery.
-    held: BTreeMap<(FifoId, u64), InFlightEntry>,
-    ranks: BTreeMap<Rank, FifoId>,
+    held: BTreeMap<(FifoId, Position), InFlightEntry>,
+    /// The FIFOs that have a record ready for its first attempt.
+    with_first_attempts: BTreeMap<Rank, FifoId>,
+    /// The FIFOs that have a record ready for a retry.
+    with_retries: BTreeMap<Rank, FifoId>,
     tickets: u64,
     ready: usize,
     /// For each partition, the number of ready records with the highest priority (9). This number is checked against
@@ -91,22 +97,27 @@ impl Fifos {
     }
 
     /// Steps through the delivery lists (FIFOs) in the order in which they are served. Returns the first list whose
-    /// rank is after `passed`, or the very first if `passed` is `None`.
-    pub(super) fn next_rank(&self, passed: Option<Rank>) -> Option<(Rank, FifoId)> {
+    /// rank is after `passed`, or the very first if `passed` is `None`. With `only`, lists that have no ready record of
+    /// that kind are skipped.
+    pub(super) fn next_rank(&self, passed: Option<Rank>, only: Option<Attempt>) -> Option<(Rank, FifoId)> {
         let after = passed.map_or(Bound::Unbounded, Bound::Excluded);
-        self.ranks.range((after, Bound::Unbounded)).next().map(|(rank, fifo)| (*rank, *fifo))
+        let indexes = [(Attempt::First, &self.with_first_attempts), (Attempt::Retry, &self.with_retries)];
+        let wanted = indexes.into_iter().filter(|(attempt, _)| only.is_none_or(|only| only == *attempt));
+        let firsts = wanted.filter_map(|(_, ranks)| ranks.range((after, Bound::Unbounded)).next());
+        firsts.min().map(|(rank, fifo)| (*rank, *fifo))
     }
 
     /// The FIFOs that have a ready record, in delivery order.
     pub(super) fn by_rank(&self) -> impl Iterator<Item = FifoId> {
-        self.ranks.values().copied()
+        let next = |(rank, _): &(Rank, FifoId)| self.next_rank(Some(*rank), None);
+        std::iter::successors(self.next_rank(None, None), next).map(|(_, fifo)| fifo)
     }
 
     /// For each priority, the delivery lists (FIFOs) that are next in line. There are up to two per priority, because
     /// delayed and retried records are listed separately from new ones.
     pub(super) fn first_of_each_priority(&self) -> impl Iterator<Item = FifoId> {
-        let next = |(rank, _): &(Rank, FifoId)| self.next_rank(Some(Rank { ticket: u64::MAX, ..*rank }));
-        std::iter::successors(self.next_rank(None), next).map(|(_, fifo)| fifo)
+        let next = |(rank, _): &(Rank, FifoId)| self.next_rank(Some(Rank { ticket: u64::MAX, ..*rank }), None);
+        std::iter::successors(self.next_rank(None, None), next).map(|(_, fifo)| fifo)
     }
 
     /// The number of records in each FIFO.
@@ -114,10 +125,10 @@ impl Fifos {
         self.fifos.iter().map(|(id, fifo)| (*id, fifo.backlog.len() + fifo.held))
     }
 
-    /// Iterates, in delivery order, over the in-flight records at the front of one delivery list (FIFO). Each has a
-    /// serial number that gives its order, and the iteration starts at number `from`.
-    pub(super) fn held(&self, fifo: FifoId, from: u64) -> impl Iterator<Item = InFlightEntry> {
-        self.held.range((fifo, from)..=(fifo, u64::MAX)).map(|(_, held)| *held)
+    /// Iterates, in delivery order, over the in-flight records at the front of one delivery list (FIFO), starting
+    /// at the position `from`.
+    pub(super) fn held(&self, fifo: FifoId, from: Position) -> impl Iterator<Item = InFlightEntry> {
+        self.held.range((fifo, from)..=(fifo, Position::BACK)).map(|(_, held)| *held)
     }
 
     pub(super) fn backlog(&self, fifo: FifoId) -> impl Iterator<Item = BacklogEntry> {
@@ -142,11 +153,11 @@ impl Fifos {
     ///
     /// A record that is ready for redelivery is always listed. One that is not ready is listed only in a per-key FIFO,
     /// where it must block the key's later records.
-    pub(super) fn hold(&mut self, id: FifoId, serial: u64, held: Option<InFlightEntry>) {
+    pub(super) fn hold(&mut self, id: FifoId, position: Position, held: Option<InFlightEntry>) {
         let held = held.filter(|held| held.is_ready || id.is_key());
         let before = match held {
-            Some(held) => self.held.insert((id, serial), held),
-            None => self.held.remove(&(id, serial)),
+            Some(held) => self.held.insert((id, position), held),
+            None => self.held.remove(&(id, position)),
         };
         if held.is_some() || before.is_some() {
             self.edit(id, |fifo| fifo.held = fifo.held + usize::from(held.is_some()) - usize::from(before.is_some()));
@@ -178,9 +189,15 @@ impl Fifos {
         self.undelivered += fifo.backlog.len();
         self.backlog_bytes += fifo.backlog.memory();
 
-        let first_held = self.held.range((id, 0)..).next().filter(|((fifo, _), _)| *fifo == id);
+        let mut held = self.held.range((id, Position::FRONT)..=(id, Position::BACK)).map(|(_, held)| *held);
+        let first_held = held.next();
+        let last_held = if id.is_key() { first_held } else { held.next_back().or(first_held) };
+        let has_retry = last_held.is_some_and(|held| held.attempt == Attempt::Retry);
+        let has_first_attempt =
+            first_held.is_none_or(|held| held.attempt == Attempt::First) || (!id.is_key() && !fifo.backlog.is_empty());
+
         let first_ready = match first_held {
-            Some((_, held)) => held.is_ready.then_some(held.address),
+            Some(held) => held.is_ready.then_some(held.address),
             None => fifo.backlog.iter().next().map(|record| record.address),
         };
         let before = fifo.offer;
@@ -189,7 +206,8 @@ impl Fifos {
             let is_due = matches!(id, FifoId::Unordered { is_due: true, .. });
             let last = Rank { priority: Reverse(id.priority()), is_due: Reverse(is_due), ticket: self.tickets };
             let rank = before.filter(|_| length >= length_before).map_or(last, |offer| offer.rank);
-            ReadyRecords { rank, source: first.source, count: if id.is_key() { 1 } else { length } }
+            let count = if id.is_key() { 1 } else { length };
+            ReadyRecords { rank, source: first.source, count, has_first_attempt, has_retry }
         });
         fifo.offer = after;
 
@@ -204,12 +222,14 @@ impl Fifos {
     fn replace_offer(&mut self, id: FifoId, before: Option<ReadyRecords>, after: Option<ReadyRecords>) {
         let urgent = |offer: ReadyRecords| if id.priority() == Priority::HIGHEST { offer.count } else { 0 };
         if let Some(offer) = before {
-            self.ranks.remove(&offer.rank);
+            self.with_first_attempts.remove(&offer.rank);
+            self.with_retries.remove(&offer.rank);
             self.ready -= offer.count;
             *self.urgent.entry(offer.source).or_default() -= urgent(offer);
         }
         if let Some(offer) = after {
-            self.ranks.insert(offer.rank, id);
+            self.with_first_attempts.extend(offer.has_first_attempt.then_some((offer.rank, id)));
+            self.with_retries.extend(offer.has_retry.then_some((offer.rank, id)));
             self.ready += offer.count;
             *self.urgent.entry(offer.source).or_default() += urgent(offer);
         }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{Offset, Timestamp};
 
 use super::state::State;
-use super::terms::{Address, FifoId, Mark, SourceIndex, Stage};
+use super::terms::{Address, FifoId, Mark, Position, SourceIndex, Stage};
 
 /// The maximum number of unfinished records for which [`State::unfinished`] computes exact offset ranges, which
 /// requires sorting. With more records, it reports one range per partition, starting at the lowest offset still needed.
@@ -129,8 +129,23 @@ impl State {
         all.into_iter().map(|(source, ranges)| (source, coarsened(&Vec::from_iter(ranges), most))).collect()
     }
 
+    /// Finds an unfinished record. The running time grows with the number of undelivered records.
+    pub(super) fn find(&self, address: Address) -> Option<OpenRecord> {
+        let is_behind =
+            |fifo: FifoId| fifo.is_key() && self.records_of(fifo).next().is_some_and(|it| it.address != address);
+        if let Some(in_flight) = self.in_flight.get(&address) {
+            return Some(self.open_record(address, is_behind(in_flight.fifo)));
+        }
+        if let Some(timer) = self.timers.iter().find(|timer| timer.address() == address) {
+            return Some(OpenRecord::undelivered(address, RecordState::Delayed, Some(timer.due)));
+        }
+
+        let (fifo, _) = self.fifos.backlogs().find(|(_, backlog)| backlog.contains(address))?;
+        Some(self.open_record(address, is_behind(fifo)))
+    }
+
     fn records_of(&self, fifo: FifoId) -> impl Iterator<Item = OpenRecord> {
-        let held = self.fifos.held(fifo, 0).map(|held| held.address);
+        let held = self.fifos.held(fifo, Position::FRONT).map(|held| held.address);
         let all = held.chain(self.fifos.backlog(fifo).map(|record| record.address));
         all.enumerate().map(move |(place, address)| self.open_record(address, fifo.is_key() && place > 0))
     }
@@ -142,7 +157,7 @@ impl State {
         let (state, due) = match in_flight.stage {
             Stage::Ready => (idle, None),
             Stage::Leased { .. } => (RecordState::Leased, None),
-            Stage::Delayed { due } => (RecordState::Delayed, Some(due)),
+            Stage::Delayed { due, .. } => (RecordState::Delayed, Some(due)),
             Stage::DeadLettering { .. } => (RecordState::DeadLettering, None),
         };
         let lease =

@@ -14,7 +14,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | `inspect`, `snapshot` | what an operator sees; the state in a backup |
+//! | `inspect`, `jobs`, `snapshot` | what an operator sees; changes to single records; the state in a backup |
 //! | `scan`, `receive`, `settle` | adding records, leasing them to workers, and applying acknowledgements |
 //! | `queue` | the time, rules, limits and unwritten events that these operations share |
 //! | `checkpoint`, `state`, `event` | the state as events; applying an event; the stored format |
@@ -26,6 +26,7 @@ mod checkpoint;
 pub mod event;
 mod fifos;
 pub mod inspect;
+pub mod jobs;
 pub mod limits;
 pub mod queue;
 pub mod receive;
@@ -40,13 +41,14 @@ mod timers;
 
 pub use self::event::{Events, InvalidEvent};
 pub use self::inspect::{OpenRecord, RecordState, SORTED_RECORDS_MAX};
+pub use self::jobs::{BackoffEnd, JobAction, JobState};
 pub use self::limits::QueueLimits;
 pub use self::queue::{Limit, Now, Queue, shortened};
 pub use self::receive::{Delivery, Grant, Receive};
 pub use self::scan::{DeadLetterChoice, Refusal, Scan, ScannedRecord};
 pub use self::settle::{AckType, DeadLetter, Outcome, Receipt};
 pub use self::state::State;
-pub use self::terms::{Address, Counts, DeadReason, End, Loss, Priority, SourceId, SourceIndex, Totals};
+pub use self::terms::{Address, Attempt, Counts, DeadReason, End, Loss, Priority, SourceId, SourceIndex, Totals};
 pub use crate::metadata::queue::{
-    Backoff, OnExpiry, Order, Push, PushFormat, QueueDefinition, QueueRules, QueueSettings, SigningKey,
+    Backoff, OnExpiry, Order, Push, PushFormat, PushHeaders, QueueDefinition, QueueRules, QueueSettings, SigningKey,
 };

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use tidegate_types::Timestamp;
 
-use super::event::{Event, Events};
+use super::event::{Event, Events, RetryRules};
 use super::limits::QueueLimits;
-use super::state::State;
+use super::state::{IN_FLIGHT_BYTES, State};
 use super::terms::{Address, End, Stage};
 use crate::metadata::queue::{Order, QueueRules};
 
@@ -78,6 +78,7 @@ impl Queue {
             repeated: BTreeSet::new(),
         };
         leased.into_iter().for_each(|address| queue.renew(address));
+        queue.set_rules(rules);
         queue
     }
 
@@ -91,10 +92,22 @@ impl Queue {
         self.now = now;
     }
 
-    /// Replaces the queue's rules for subsequent calls. The delivery order in `rules` is ignored, because a queue's
-    /// delivery order cannot be changed.
+    /// Replaces the queue's rules. A new backoff or delivery limit also applies to the records that are waiting for a
+    /// retry. The delivery order in `rules` is ignored, because it cannot be changed.
     pub fn set_rules(&mut self, rules: QueueRules) {
         self.rules = QueueRules { order: self.rules.order, ..rules };
+
+        let retry_rules = RetryRules { backoff: rules.backoff, max_deliveries: rules.max_deliveries };
+        if self.state.retry_rules != Some(retry_rules) {
+            self.emit(Event::RetryRulesChanged(retry_rules));
+        }
+    }
+
+    /// Stores since when the push endpoint has accepted no record, so that the time survives a failover.
+    pub fn set_pushes_failing_since(&mut self, since: Option<Timestamp>) {
+        if self.state.pushes_failing_since != since {
+            self.emit(Event::PushesFailing(since));
+        }
     }
 
     /// Returns the state changes made since the last call, for the caller to store.
@@ -141,7 +154,8 @@ impl Queue {
     }
 
     pub(super) fn has_waiting_room(&self) -> bool {
-        self.state.waiting_bytes() < self.limits.waiting_bytes
+        let borrowed = self.state.in_flight.len().saturating_sub(self.limits.in_flight) * IN_FLIGHT_BYTES;
+        self.state.waiting_bytes() + borrowed < self.limits.waiting_bytes
     }
 
     pub(super) fn lease_room(&self) -> usize {
@@ -149,7 +163,7 @@ impl Queue {
     }
 
     pub(super) fn in_flight_room(&self) -> usize {
-        self.limits.in_flight.saturating_sub(self.state.in_flight.len())
+        self.limits.in_flight_beside(self.state.waiting_bytes()).saturating_sub(self.state.in_flight.len())
     }
 
     /// Whether delayed records that are due may be made ready now. This is always true unless the queue is ordered by

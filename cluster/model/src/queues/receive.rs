@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
 use super::event::Event;
+use super::fifos::InFlightEntry;
 use super::queue::{ENDS_MAX, Queue, shortened};
 use super::settle::Receipt;
-use super::terms::{Address, DeadReason, End, FifoId, InFlight, Lease, SourceIndex, Stage};
+use super::terms::{Address, Attempt, DeadReason, End, FifoId, InFlight, Lease, Position, SourceIndex, Stage};
 use crate::metadata::queue::OnExpiry;
 
 /// After this many expired leases, a record is delivered in a lease of its own. Otherwise a poison message that crashes
@@ -27,9 +28,8 @@ pub struct Receive<'a> {
     pub per_key: usize,
     /// How long the worker has to acknowledge the records.
     pub lease_ms: u32,
-    /// Whether every record that has failed before is delivered alone. Webhook pushes need this, because a push request
-    /// succeeds or fails as a whole.
-    pub isolates_failures: bool,
+    /// If set, only first attempts or only retries are delivered.
+    pub only: Option<Attempt>,
 }
 
 /// A record that has been leased to a worker.
@@ -39,6 +39,16 @@ pub struct Delivery {
     pub receipt: Receipt,
     /// The delivery number: the record's failures plus one.
     pub number: u32,
+    /// The number of unsuccessful deliveries that did not count as failures.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub postponements: u32,
+    /// When the last unsuccessful delivery ended, by the coordinator's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tried_at: Option<Timestamp>,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// The records that one request leases to a worker. Records with the same key are in order.
@@ -71,14 +81,16 @@ impl Queue {
         let number = self.state.next_lease;
         let mut room = request.max_records.min(self.lease_room());
         let mut passed = None;
-        while let Some((rank, fifo)) = self.state.fifos.next_rank(passed).filter(|_| room > 0 && self.may_emit_more()) {
+        while let Some((rank, fifo)) = self.state.fifos.next_rank(passed, request.only)
+            && room > 0
+            && self.may_emit_more()
+        {
             passed = Some(rank);
             self.expire_front(fifo);
 
             let is_first = number == self.state.next_lease;
             let most = if fifo.is_key() { room.min(self.per_key(request)) } else { room };
-            let Selection { in_flight, undelivered, is_last } =
-                self.pick(fifo, most, is_first, request.isolates_failures, &may_use);
+            let Selection { in_flight, undelivered, is_last } = self.pick(fifo, most, is_first, request.only, &may_use);
             if !undelivered.is_empty() {
                 self.emit(Event::Taken { fifo, count: undelivered.len() });
             }
@@ -117,7 +129,7 @@ impl Queue {
     /// has no workers.
     pub fn expire_records(&mut self) {
         let mut passed = None;
-        while let Some((rank, fifo)) = self.state.fifos.next_rank(passed).filter(|_| self.may_emit_more()) {
+        while let Some((rank, fifo)) = self.state.fifos.next_rank(passed, None).filter(|_| self.may_emit_more()) {
             passed = Some(rank);
             self.expire_front(fifo);
         }
@@ -127,13 +139,14 @@ impl Queue {
     /// half of the in-flight limit is used, so that the other half is not filled by records that are stuck behind a
     /// failing record with the same key.
     fn per_key(&self, request: Receive<'_>) -> usize {
-        if self.in_flight_room() > self.limits.in_flight / 2 { request.per_key } else { 1 }
+        if self.state.in_flight.len() < self.limits.in_flight / 2 { request.per_key } else { 1 }
     }
 
     fn grant(&self, lease: u64) -> Grant {
-        let delivery = |address| Delivery {
-            receipt: Receipt { address, lease },
-            number: self.state.in_flight[&address].failures.saturating_add(1),
+        let delivery = |address| {
+            let InFlight { failures, postponements, tried_at, .. } = self.state.in_flight[&address];
+            let number = failures.saturating_add(1);
+            Delivery { receipt: Receipt { address, lease }, number, postponements, tried_at }
         };
         self.state.leased(lease).map(delivery).collect()
     }
@@ -144,23 +157,35 @@ impl Queue {
         fifo: FifoId,
         most: usize,
         is_first: bool,
-        isolates_failures: bool,
+        only: Option<Attempt>,
         may_use: impl Fn(SourceIndex) -> bool,
     ) -> Selection {
         let is_usable = |address: Address, expires| may_use(address.source) && !self.has_expired(expires);
         let mut pick = Selection::default();
 
-        for held in self.state.fifos.held(fifo, 0) {
+        let from = if only == Some(Attempt::Retry) && !fifo.is_key() { Position::RETRIES } else { Position::FRONT };
+        for held in self.state.fifos.held(fifo, from) {
+            if only.is_some_and(|only| only != held.attempt) {
+                // Without an order by key, undelivered records need not wait for the retries.
+                if fifo.is_key() {
+                    return pick;
+                }
+                break;
+            }
+
             let in_flight = &self.state.in_flight[&held.address];
             if pick.in_flight.len() == most || !held.is_ready || !is_usable(held.address, in_flight.expires) {
                 return pick;
             }
-            if self.needs_isolation(in_flight) || (isolates_failures && in_flight.failures > 0) {
+            if self.needs_isolation(in_flight) {
                 let is_alone = is_first && pick.in_flight.is_empty();
                 pick.in_flight.extend(is_alone.then_some(held.address));
                 return Selection { is_last: true, ..pick };
             }
             pick.in_flight.push(held.address);
+        }
+        if only == Some(Attempt::Retry) {
+            return pick;
         }
 
         let backlog = self.state.fifos.backlog(fifo).take(self.in_flight_room().min(most - pick.in_flight.len()));
@@ -180,13 +205,16 @@ impl Queue {
     /// Drops or dead-letters the expired records at the front of a FIFO.
     fn expire_front(&mut self, fifo: FifoId) {
         while self.may_emit_more() {
-            let first = self.state.fifos.held(fifo, 0).next();
-            match first {
-                Some(held) if held.is_ready && self.has_expired(self.state.in_flight[&held.address].expires) => {
-                    self.expire(held.address);
-                }
-                None if self.expire_undelivered(fifo) => {}
-                _ => return,
+            // First attempts and retries can be received separately, so each kind has its own front.
+            let fronts = [Position::FRONT, Position::RETRIES].map(|from| self.state.fifos.held(fifo, from).next());
+            let is_expired =
+                |held: &InFlightEntry| held.is_ready && self.has_expired(self.state.in_flight[&held.address].expires);
+            let blocks_backlog = fifo.is_key() && fronts[0].is_some();
+
+            if let Some(held) = fronts.into_iter().flatten().find(is_expired) {
+                self.expire(held.address);
+            } else if blocks_backlog || !self.expire_undelivered(fifo) {
+                return;
             }
         }
     }

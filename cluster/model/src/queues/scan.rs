@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use rangemap::RangeSet;
 use serde::{Deserialize, Serialize};
-use tidegate_types::{LeaderEpoch, Offset, Timestamp};
+use tidegate_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::backlog::{Backlog, BacklogEntry};
 use super::event::Event;
@@ -24,7 +24,7 @@ use crate::metadata::queue::Order;
 const READY_DIVISOR_MAX: usize = 100;
 /// A queue uses offset ranges to remember which dead letters an operator has sent back for redelivery or discarded.
 /// This is the maximum number of such ranges. A request that needs more is rejected.
-const CHOSEN_RANGES_MAX: usize = 10_000;
+pub(super) const CHOSEN_RANGES_MAX: usize = 10_000;
 
 /// A committed record that matches the queue's filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +89,15 @@ pub enum Refusal {
          redrive --before`"
     )]
     TooManyRanges,
+    /// The queue already tracks 10,000 offset ranges in the partition.
+    #[error(
+        "the queue cannot keep track of any more single jobs that it has yet to read; retry when it has worked off \
+         some of its backlog"
+    )]
+    TooManyJobs,
+    /// An open transaction has acknowledged the record.
+    #[error("the job was acknowledged in an open transaction, and is locked until that transaction ends")]
+    InTransaction,
     /// The snapshot is not a valid export of a queue.
     #[error("cannot import the queue's state: the snapshot is damaged, too large, or of another version")]
     InvalidSnapshot,
@@ -166,8 +175,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Tells the queue that its partitions' log start offsets have advanced. Undelivered and unread records below them
-    /// count as lost. In-flight records are kept, because their workers may still acknowledge them.
+    /// Tells the queue that its partitions' log start offsets have advanced. Unread and undelivered records below them
+    /// count as lost, and so do records that are waiting for a retry. Leased records are kept, because their workers
+    /// may still acknowledge them.
     ///
     /// This can be slow in a large queue: it makes one pass over the state, plus one for each partition that lost
     /// records.
@@ -183,8 +193,39 @@ impl Queue {
                 self.lose_undelivered(source, lowest..start);
             }
             self.mark(source, Offset::ZERO..start, Some(Mark::Read));
+            if start <= self.state.sources[source.place()].start {
+                continue;
+            }
+
+            self.emit(Event::Trimmed { source, start });
+            let deleted = Address { source, offset: Offset::ZERO }..Address { source, offset: start };
+            let waiting =
+                self.state.in_flight.range(deleted).filter(|(_, it)| matches!(it.stage, Stage::Delayed { .. }));
+            for address in Vec::from_iter(waiting.map(|(address, _)| *address)) {
+                self.finish(address, End::Lost);
+            }
         }
         Ok(())
+    }
+
+    /// Tells the queue that these offsets have no committed record, so that they do not count as lost if they are
+    /// deleted before the queue reads them.
+    pub fn skip_gaps(&mut self, source: SourceIndex, gaps: &[Range<Offset>]) {
+        if self.has_dead_letters(source) != Ok(false) {
+            return;
+        }
+        for offsets in gaps {
+            if self.state.sources[source.place()].marks.len() < CHOSEN_RANGES_MAX {
+                self.mark(source, offsets.clone(), Some(Mark::Read));
+            }
+        }
+    }
+
+    /// Notes that the queue has read all of a topic's records whose keys were distributed over fewer `partitions`.
+    pub fn set_partition_count(&mut self, topic: TopicId, partitions: Option<u32>) {
+        if self.state.partition_counts.get(&topic).copied() != partitions {
+            self.emit(Event::Partitioned { topic, partitions });
+        }
     }
 
     /// Handles a log that was truncated to `end` and is now in leader epoch `epoch`. Unfinished records from `end` on
@@ -202,6 +243,9 @@ impl Queue {
         self.finish_in_flight(source, end, End::Lost);
 
         self.mark(source, end..Offset::MAX, mark);
+        if end < self.state.sources[source.place()].start {
+            self.emit(Event::Trimmed { source, start: end });
+        }
         self.note_epoch(source, epoch);
         Ok(())
     }
@@ -228,7 +272,7 @@ impl Queue {
         let skipped = self.remove_undelivered(source, Offset::ZERO..Offset::MAX);
         self.count(End::Skipped, skipped);
         self.finish_in_flight(source, Offset::ZERO, End::Skipped);
-        self.read_from(source, start, epoch);
+        self.read_again_from(source, start, epoch);
         Ok(())
     }
 
@@ -313,7 +357,13 @@ impl Queue {
         self.note_loss(source, gone, lost);
     }
 
-    pub(super) fn read_from(&mut self, source: SourceIndex, start: Offset, epoch: LeaderEpoch) {
+    /// Moves to an offset that may have been written before partitions were added to the topic.
+    pub(super) fn read_again_from(&mut self, source: SourceIndex, start: Offset, epoch: LeaderEpoch) {
+        self.set_partition_count(self.state.sources[source.place()].id.topic, None);
+        self.read_from(source, start, epoch);
+    }
+
+    fn read_from(&mut self, source: SourceIndex, start: Offset, epoch: LeaderEpoch) {
         self.note_epoch(source, epoch);
         self.mark(source, Offset::ZERO..start, Some(Mark::Read));
         if !self.state.sources[source.place()].id.has_dead_letters {
@@ -329,7 +379,8 @@ impl Queue {
         }
     }
 
-    fn note_epoch(&mut self, source: SourceIndex, epoch: LeaderEpoch) {
+    /// Notes that the queue's position in a partition is valid in this leader epoch.
+    pub fn note_epoch(&mut self, source: SourceIndex, epoch: LeaderEpoch) {
         if self.read_in(source) != Some(epoch) {
             self.emit(Event::ReadIn { source, epoch });
         }
@@ -353,6 +404,6 @@ impl Queue {
 
 impl From<Refusal> for QueueError {
     fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal.to_string())
+        if refusal == Refusal::InTransaction { Self::InTransaction } else { Self::Refused(refusal.to_string()) }
     }
 }

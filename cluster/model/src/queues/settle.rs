@@ -21,7 +21,7 @@ use tidegate_types::{Offset, Timestamp};
 
 use super::event::Event;
 use super::queue::{ENDS_MAX, Queue, shortened};
-use super::terms::{Address, DeadReason, End, Loss, SourceId, SourceIndex, Stage};
+use super::terms::{Address, DeadReason, End, Loss, Position, SourceId, SourceIndex, Stage};
 use crate::error::QueueError;
 
 /// Identifies one delivery of a record.
@@ -147,18 +147,21 @@ impl Queue {
         match ack_type {
             AckType::Ack => self.finish(address, End::Acknowledged),
             AckType::Nack { delay_ms } => {
-                self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
+                self.emit(Event::Failed { address, at: self.now.wall, is_timeout: false, error: error.map(shortened) });
                 self.retry(address, delay_ms);
             }
             AckType::Reject => {
-                self.emit(Event::Failed { address, is_timeout: false, error: error.map(shortened) });
+                self.emit(Event::Failed { address, at: self.now.wall, is_timeout: false, error: error.map(shortened) });
                 self.take_back(address, Stage::DeadLettering { reason: DeadReason::Rejected });
             }
             AckType::Extend { lease_ms } => {
                 self.emit(Event::Moved { address, stage: Stage::Leased { length_ms: lease_ms.unwrap_or(length_ms) } });
             }
             // A later record of a key has to wait for the first one anyway.
-            AckType::Postpone { delay_ms } if self.is_next(address) => self.delay(address, delay_ms.into()),
+            AckType::Postpone { delay_ms } if self.is_next(address) => {
+                self.emit(Event::Postponed { address, at: self.now.wall, error: error.map(shortened) });
+                self.delay(address, delay_ms.into(), false);
+            }
             AckType::Unsent if self.is_shared(receipt.lease) => return Outcome::LeaseLost,
             AckType::Release | AckType::Unsent | AckType::Postpone { .. } => self.take_back(address, Stage::Ready),
             AckType::Compacted => self.finish(address, End::Compacted),
@@ -182,7 +185,7 @@ impl Queue {
             };
 
             let in_flight = &self.state.in_flight[&receipt.address];
-            let held = self.state.fifos.held(in_flight.fifo, 0).map(|held| held.address);
+            let held = self.state.fifos.held(in_flight.fifo, Position::FRONT).map(|held| held.address);
             let mut earlier = held.take_while(|address| in_flight.fifo.is_key() && *address != receipt.address);
             if !earlier.all(|address| chosen.contains(&address) || is_own(&address)) {
                 return Err(Outcome::OutOfOrder);
@@ -226,7 +229,7 @@ impl Queue {
             let Some(deadline) = self.deadlines.first().filter(|first| first.at <= self.now.instant) else { return };
             let address = deadline.address;
             if self.is_next(address) {
-                self.emit(Event::Failed { address, is_timeout: true, error: None });
+                self.emit(Event::Failed { address, at: self.now.wall, is_timeout: true, error: None });
                 self.retry(address, None);
             } else {
                 self.take_back(address, Stage::Ready);
@@ -295,7 +298,8 @@ impl Queue {
     /// Whether all earlier records with this record's key are finished.
     fn is_next(&self, address: Address) -> bool {
         let fifo = self.state.in_flight[&address].fifo;
-        !fifo.is_key() || self.state.fifos.held(fifo, 0).next().is_some_and(|first| first.address == address)
+        let first = || self.state.fifos.held(fifo, Position::FRONT).next();
+        !fifo.is_key() || first().is_some_and(|first| first.address == address)
     }
 
     /// Schedules a failed record for redelivery, or dead-letters it if it has failed `max_deliveries` times.
@@ -307,13 +311,18 @@ impl Queue {
 
         let mut chance = DefaultHasher::new();
         (self.seed, in_flight.serial, in_flight.failures).hash(&mut chance);
-        let delay_ms = delay_ms.unwrap_or_else(|| self.rules.backoff.delay_ms(in_flight.failures, chance.finish()));
-        self.delay(address, delay_ms);
+        let backoff_ms = self.rules.backoff.delay_ms(in_flight.failures, chance.finish());
+        self.delay(address, delay_ms.unwrap_or(backoff_ms), delay_ms.is_none());
     }
 
-    fn delay(&mut self, address: Address, delay_ms: u64) {
+    fn delay(&mut self, address: Address, delay_ms: u64, is_backoff: bool) {
         let due = Timestamp::from_millis(self.now.wall.millis().saturating_add_unsigned(delay_ms));
-        self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Delayed { due } });
+        self.take_back(address, if delay_ms == 0 { Stage::Ready } else { Stage::Delayed { due, is_backoff } });
+
+        // A record that was deleted during its lease would block its key until the end of the delay.
+        if delay_ms > 0 && address.offset < self.state.sources[address.source.place()].start {
+            self.finish(address, End::Lost);
+        }
     }
 
     /// Ends a record's lease and moves the record to `stage`. If the record is ordered by key, later leased records
@@ -321,7 +330,8 @@ impl Queue {
     fn take_back(&mut self, address: Address, stage: Stage) {
         let in_flight = &self.state.in_flight[&address];
         if in_flight.fifo.is_key() {
-            let later = self.state.fifos.held(in_flight.fifo, in_flight.serial + 1).take_while(|held| !held.is_ready);
+            let later =
+                self.state.fifos.held(in_flight.fifo, in_flight.position()).skip(1).take_while(|held| !held.is_ready);
             for held in Vec::from_iter(later) {
                 self.emit(Event::Moved { address: held.address, stage: Stage::Ready });
             }

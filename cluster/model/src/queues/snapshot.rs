@@ -19,7 +19,7 @@ use super::scan::Refusal;
 use super::state::State;
 use super::terms::{Address, End, FifoId, InFlight, Mark, SourceIndex, Stage, Timer};
 
-const VERSION: u8 = 0;
+const VERSION: u8 = 1;
 /// The maximum number of records in one [`Entry::Backlog`].
 const ENTRY_RECORDS: usize = 1_024;
 /// The target size of one part of an exported snapshot. A part ends with the entry that takes it beyond this size.
@@ -122,7 +122,7 @@ impl Queue {
         self.finish_in_flight(source, Offset::ZERO, End::Skipped);
 
         self.mark(source, Offset::ZERO..Offset::MAX, None);
-        self.read_from(source, offsets.start, epoch);
+        self.read_again_from(source, offsets.start, epoch);
     }
 
     /// Imports the entries of a part that belong to `targets`. Each part must be imported once, in order.
@@ -134,7 +134,7 @@ impl Queue {
         let marks: usize = self.state.sources.iter().map(|source| source.marks.len()).sum();
         if marks > MARKS_MAX
             || self.state.waiting_bytes() / 2 > self.limits.waiting_bytes
-            || self.state.in_flight.len() / 2 > self.limits.in_flight
+            || self.state.in_flight.len() / 2 > self.limits.in_flight_beside(0)
         {
             return Err(Refusal::InvalidSnapshot);
         }

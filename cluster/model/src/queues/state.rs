@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use rangemap::RangeMap;
-use tidegate_types::{LeaderEpoch, Offset, Timestamp};
+use tidegate_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::backlog::BacklogEntry;
-use super::event::{Event, Events, InvalidEvent};
+use super::event::{Event, Events, InvalidEvent, RetryRules};
 use super::fifos::{Fifos, InFlightEntry};
 use super::terms::{
-    Address, Counts, End, FifoId, InFlight, Lease, Loss, Mark, SourceId, SourceIndex, Stage, Timer, Totals,
+    Address, Attempt, Counts, DeadReason, End, FifoId, InFlight, Lease, Loss, Mark, Position, SourceId, SourceIndex,
+    Stage, Timer, Totals,
 };
 use super::timers::Timers;
 
 /// The estimated memory of an in-flight record, including its index entries.
-const IN_FLIGHT_BYTES: usize = 500;
+pub(super) const IN_FLIGHT_BYTES: usize = 500;
+/// A large odd number, which turns consecutive serial numbers into scattered ones for the jitter of a backoff.
+const SCATTER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -23,11 +26,13 @@ pub(super) struct Source {
     pub(super) marks: RangeMap<Offset, Mark>,
     pub(super) epoch: LeaderEpoch,
     pub(super) loss: Loss,
+    /// The last known log start offset.
+    pub(super) start: Offset,
 }
 
 impl Source {
     fn new(id: SourceId) -> Self {
-        Self { id, marks: RangeMap::new(), epoch: LeaderEpoch::ZERO, loss: Loss::default() }
+        Self { id, marks: RangeMap::new(), epoch: LeaderEpoch::ZERO, loss: Loss::default(), start: Offset::ZERO }
     }
 }
 
@@ -47,6 +52,10 @@ pub struct State {
     pub(super) next_lease: u64,
     pub(super) next_serial: u64,
     pub(super) totals: Totals,
+    /// The rules by which the waiting retries were scheduled.
+    pub(super) retry_rules: Option<RetryRules>,
+    pub(super) partition_counts: BTreeMap<TopicId, u32>,
+    pub(super) pushes_failing_since: Option<Timestamp>,
 
     // An index of the leased records, by lease number and the record's serial number. This and the following indexes
     // are derived from the fields above.
@@ -85,6 +94,17 @@ impl State {
     /// The number of finished records, by how they finished.
     pub fn totals(&self) -> &Totals {
         &self.totals
+    }
+
+    /// For each topic, the partition count by which the keys were distributed over the part that the queue is reading.
+    /// A topic is missing if that is its original count.
+    pub fn partition_counts(&self) -> &BTreeMap<TopicId, u32> {
+        &self.partition_counts
+    }
+
+    /// Since when the push endpoint has accepted no record; `None` if it is working.
+    pub fn pushes_failing_since(&self) -> Option<Timestamp> {
+        self.pushes_failing_since
     }
 
     /// The partitions that the queue reads, in the order in which they were added.
@@ -189,20 +209,16 @@ impl State {
                 }
             }
             Event::Moved { address, stage } => self.move_to(*address, *stage, None)?,
-            Event::Failed { address, is_timeout, error } => {
-                let in_flight = self.in_flight.get_mut(address).ok_or(NOT_IN_FLIGHT)?;
+            Event::Failed { address, at, is_timeout, error } => {
+                let in_flight = self.note_attempt(*address, *at, error.clone())?;
                 in_flight.failures = in_flight.failures.saturating_add(1);
                 in_flight.timeouts = in_flight.timeouts.saturating_add(u32::from(*is_timeout));
-                in_flight.error = error.clone().or(in_flight.error.take());
             }
-            Event::Finished { address, end } => {
-                let in_flight = self.in_flight.remove(address).ok_or(NOT_IN_FLIGHT)?;
-                self.fifos.hold(in_flight.fifo, in_flight.serial, None);
-                self.unindex(IndexKey::of(&in_flight));
-                self.drop_if_unused(in_flight.lease);
-                self.locks.remove(address);
-                self.count(*end, 1);
+            Event::Postponed { address, at, error } => {
+                let in_flight = self.note_attempt(*address, *at, error.clone())?;
+                in_flight.postponements = in_flight.postponements.saturating_add(1);
             }
+            Event::Finished { address, end } => self.finish(*address, *end)?,
             Event::Counted { end, count } => self.count(*end, *count),
             Event::Unreported { source, loss } => self.source(*source)?.loss.clone_from(loss),
             Event::Numbered { next_lease, next_serial } => {
@@ -210,8 +226,60 @@ impl State {
                 self.next_serial = self.next_serial.max(*next_serial);
             }
             Event::Locked { address, producer_id } => self.lock(*address, *producer_id)?,
+            Event::RetryRulesChanged(rules) => {
+                self.retry_rules = Some(*rules);
+                self.move_waiting_retries(|in_flight| rescheduled(in_flight, *rules))?;
+            }
+            Event::BackoffsEnded(stage) => self.move_waiting_retries(|_| *stage)?,
+            Event::Trimmed { source, start } => self.source(*source)?.start = *start,
+            Event::Partitioned { topic, partitions: Some(count) } => _ = self.partition_counts.insert(*topic, *count),
+            Event::Partitioned { topic, partitions: None } => _ = self.partition_counts.remove(topic),
+            Event::PushesFailing(since) => self.pushes_failing_since = *since,
         }
         Ok(())
+    }
+
+    fn finish(&mut self, address: Address, end: End) -> Result<(), InvalidEvent> {
+        let in_flight = self.in_flight.remove(&address).ok_or(NOT_IN_FLIGHT)?;
+        self.fifos.hold(in_flight.fifo, in_flight.position(), None);
+        self.unindex(IndexKey::of(&in_flight));
+        self.drop_if_unused(in_flight.lease);
+        self.locks.remove(&address);
+        self.count(end, 1);
+        Ok(())
+    }
+
+    /// Records the end of an unsuccessful delivery. The record must be leased, because this changes the position that
+    /// it has in its FIFO when it is ready.
+    fn note_attempt(
+        &mut self,
+        address: Address,
+        at: Timestamp,
+        error: Option<Box<str>>,
+    ) -> Result<&mut InFlight, InvalidEvent> {
+        let in_flight = self.in_flight.get_mut(&address).ok_or(NOT_IN_FLIGHT)?;
+        require(matches!(in_flight.stage, Stage::Leased { .. }), "a record fails without a lease")?;
+        in_flight.tried_at = Some(at);
+        in_flight.error = error.or(in_flight.error.take());
+        Ok(in_flight)
+    }
+
+    fn move_waiting_retries(&mut self, stage_of: impl Fn(&InFlight) -> Stage) -> Result<(), InvalidEvent> {
+        let changed = self.waiting_retries().filter(|(_, in_flight)| stage_of(in_flight) != in_flight.stage);
+        for (address, stage) in Vec::from_iter(changed.map(|(address, in_flight)| (address, stage_of(in_flight)))) {
+            self.move_to(address, stage, None)?;
+        }
+        Ok(())
+    }
+
+    /// The records that have failed or were postponed, and are waiting for their backoff to end or for a worker.
+    pub(super) fn waiting_retries(&self) -> impl Iterator<Item = (Address, &InFlight)> {
+        let is_waiting = |in_flight: &InFlight| match in_flight.stage {
+            Stage::Delayed { .. } => true,
+            Stage::Ready => in_flight.attempt() == Attempt::Retry,
+            Stage::Leased { .. } | Stage::DeadLettering { .. } => false,
+        };
+        self.in_flight.iter().map(|(address, it)| (*address, it)).filter(move |(_, it)| is_waiting(it))
     }
 
     fn source(&mut self, source: SourceIndex) -> Result<&mut Source, InvalidEvent> {
@@ -284,26 +352,27 @@ impl State {
     fn index(
         &mut self,
         address: Address,
-        IndexKey { fifo, serial, stage, lease }: IndexKey,
+        IndexKey { fifo, position, attempt, stage, lease }: IndexKey,
     ) -> Result<(), InvalidEvent> {
-        self.fifos.hold(fifo, serial, Some(InFlightEntry { address, is_ready: stage == Stage::Ready }));
+        let serial = position.serial;
+        self.fifos.hold(fifo, position, Some(InFlightEntry { address, is_ready: stage == Stage::Ready, attempt }));
         match stage {
             Stage::Ready => None,
             Stage::Leased { .. } => {
                 let number = lease.filter(|number| self.leases.contains_key(number));
                 self.by_lease.insert((number.ok_or(InvalidEvent::Unfit("a lease is unknown"))?, serial), address)
             }
-            Stage::Delayed { due } => self.by_due_time.insert((due, serial), address),
+            Stage::Delayed { due, .. } => self.by_due_time.insert((due, serial), address),
             Stage::DeadLettering { .. } => self.dead_lettering.insert(serial, address),
         };
         Ok(())
     }
 
-    fn unindex(&mut self, IndexKey { serial, stage, lease, .. }: IndexKey) {
+    fn unindex(&mut self, IndexKey { position: Position { serial, .. }, stage, lease, .. }: IndexKey) {
         match stage {
             Stage::Ready => None,
             Stage::Leased { .. } => lease.and_then(|number| self.by_lease.remove(&(number, serial))),
-            Stage::Delayed { due } => self.by_due_time.remove(&(due, serial)),
+            Stage::Delayed { due, .. } => self.by_due_time.remove(&(due, serial)),
             Stage::DeadLettering { .. } => self.dead_lettering.remove(&serial),
         };
     }
@@ -321,14 +390,31 @@ impl State {
 #[derive(Clone, Copy)]
 struct IndexKey {
     fifo: FifoId,
-    serial: u64,
+    position: Position,
+    attempt: Attempt,
     stage: Stage,
     lease: Option<u64>,
 }
 
 impl IndexKey {
-    fn of(&InFlight { fifo, serial, stage, lease, .. }: &InFlight) -> Self {
-        Self { fifo, serial, stage, lease }
+    fn of(in_flight: &InFlight) -> Self {
+        let &InFlight { fifo, stage, lease, .. } = in_flight;
+        Self { fifo, position: in_flight.position(), attempt: in_flight.attempt(), stage, lease }
+    }
+}
+
+/// The stage that a record which is waiting for a retry has under new rules.
+fn rescheduled(in_flight: &InFlight, RetryRules { backoff, max_deliveries }: RetryRules) -> Stage {
+    match (in_flight.stage, in_flight.tried_at) {
+        _ if max_deliveries.is_some_and(|most| in_flight.failures >= most) => {
+            Stage::DeadLettering { reason: DeadReason::Failures }
+        }
+        (Stage::Delayed { is_backoff: true, .. }, Some(tried_at)) => {
+            let delay_ms = backoff.delay_ms(in_flight.failures, in_flight.serial.wrapping_mul(SCATTER));
+            let due = Timestamp::from_millis(tried_at.millis().saturating_add_unsigned(delay_ms));
+            Stage::Delayed { due, is_backoff: true }
+        }
+        (stage, _) => stage,
     }
 }
 

@@ -123,15 +123,64 @@ pub(super) struct InFlight {
     pub(super) failures: u32,
     /// How many of the record's failed deliveries were caused by an expired lease.
     pub(super) timeouts: u32,
+    /// The number of unsuccessful deliveries that did not count as failures.
+    pub(super) postponements: u32,
+    /// When the last unsuccessful delivery ended.
+    pub(super) tried_at: Option<Timestamp>,
     /// The last error that a worker reported.
     pub(super) error: Option<Box<str>>,
 }
 
 impl InFlight {
     pub(super) fn new(serial: u64, fifo: FifoId, expires: Timestamp) -> Self {
-        let fifo = fifo.for_retries();
-        Self { serial, fifo, expires, stage: Stage::Ready, lease: None, failures: 0, timeouts: 0, error: None }
+        Self {
+            serial,
+            fifo: fifo.for_retries(),
+            expires,
+            stage: Stage::Ready,
+            lease: None,
+            failures: 0,
+            timeouts: 0,
+            postponements: 0,
+            tried_at: None,
+            error: None,
+        }
     }
+
+    pub(super) fn attempt(&self) -> Attempt {
+        if self.tried_at.is_some() { Attempt::Retry } else { Attempt::First }
+    }
+
+    /// The record's position in its FIFO. Records with the same key keep their order. Other records take turns, so that
+    /// one that is postponed again and again does not stay in front.
+    pub(super) fn position(&self) -> Position {
+        let has_turns = !self.fifo.is_key() && self.attempt() == Attempt::Retry;
+        Position { round: if has_turns { self.postponements.saturating_add(1) } else { 0 }, serial: self.serial }
+    }
+}
+
+/// The position of an in-flight record in its FIFO.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) round: u32,
+    pub(super) serial: u64,
+}
+
+impl Position {
+    pub(super) const FRONT: Self = Self { round: 0, serial: 0 };
+    /// The position of the first retry in a FIFO that is not ordered by key.
+    pub(super) const RETRIES: Self = Self { round: 1, serial: 0 };
+    pub(super) const BACK: Self = Self { round: u32::MAX, serial: u64::MAX };
+}
+
+/// Whether a record has had an unsuccessful delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Attempt {
+    /// The record has never been delivered, or was released.
+    First,
+    /// The record has failed or was postponed.
+    Retry,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +193,8 @@ pub(super) enum Stage {
     /// The record is waiting for its backoff to end.
     Delayed {
         due: Timestamp,
+        /// Whether the delay is the queue's backoff, as opposed to one that a worker chose.
+        is_backoff: bool,
     },
     /// The record is waiting to be copied to the dead-letter topic.
     DeadLettering {
@@ -165,6 +216,8 @@ pub enum DeadReason {
     InvalidHeader,
     /// Evaluating the queue's filter on the record was too expensive.
     FilterTooExpensive,
+    /// An operator dead-lettered the record while it was waiting for a retry.
+    Operator,
 }
 
 impl DeadReason {
@@ -176,6 +229,7 @@ impl DeadReason {
             Self::Expired => "expired",
             Self::InvalidHeader => "invalid-header",
             Self::FilterTooExpensive => "filter-too-expensive",
+            Self::Operator => "operator",
         }
     }
 }
@@ -215,11 +269,13 @@ pub enum End {
     /// The queue stopped tracking the record because of a seek. The seek either moved past the record, or moved back so
     /// that the record will be read again.
     Skipped,
+    /// An operator or an application cancelled the record.
+    Cancelled,
 }
 
 impl End {
-    pub const ALL: [Self; 6] =
-        [Self::Acknowledged, Self::Dead, Self::Expired, Self::Compacted, Self::Lost, Self::Skipped];
+    pub const ALL: [Self; 7] =
+        [Self::Acknowledged, Self::Dead, Self::Expired, Self::Compacted, Self::Lost, Self::Skipped, Self::Cancelled];
 
     /// The label for this outcome in metrics.
     pub const fn as_str(self) -> &'static str {
@@ -230,6 +286,7 @@ impl End {
             Self::Compacted => "compacted",
             Self::Lost => "lost",
             Self::Skipped => "skipped",
+            Self::Cancelled => "cancelled",
         }
     }
 }

@@ -255,7 +255,7 @@ impl Machine {
             max_records: 1,
             per_key: 1,
             lease_ms: 100,
-            isolates_failures: false,
+            only: None,
             partitions: None,
             wait: LONG,
         };

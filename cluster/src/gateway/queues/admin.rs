@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidegate_machines::coordinator::StateMachine as _;
 use tidegate_machines::queues::QueueCoordinator;
-use tidegate_model::error::{Error, QueueError};
+use tidegate_model::error::{Difference, Error, QueueError};
 use tidegate_model::metadata::command::{Command, CommandRejection};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::metadata::image::VersionedImage;
@@ -27,7 +27,9 @@ use crate::gateway::{Gateway, NewTopic, Work};
 const ATTEMPTS_MAX: usize = 10;
 /// How long a queue's pushes (webhooks) are still signed with the previous signing key after a rotation.
 const OLD_KEY_TIME: Duration = Duration::from_secs(24 * 3_600);
-/// The `retention.ms` of an automatically created dead-letter topic: 30 days.
+/// The maximum number of keys that sign a push. Each adds about 50 bytes to a request header.
+const SIGNING_KEYS_MAX: usize = 16;
+/// The `retention.ms` of an automatically created topic for dead letters or push attempts: 30 days.
 const DEAD_LETTER_RETENTION_MS: &str = "2592000000";
 
 /// The result of a request that creates or changes a queue.
@@ -52,7 +54,11 @@ impl Gateway {
 
         for _ in 0..ATTEMPTS_MAX {
             if let Ok(queue) = self.queue(name) {
-                let differences = differences(&change.applied_to(&queue.settings)?, &queue.settings);
+                let mut differences = differences(&change.applied_to(&queue.settings)?, &queue.settings);
+                if let Some(key) = &change.signing_key {
+                    self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
+                    differences.extend((queue.signing_keys.first() != Some(key)).then(other_secret));
+                }
                 if !differences.is_empty() {
                     // Check permissions first, because the reported differences reveal the queue's topics.
                     self.queue_to_work(name)?;
@@ -120,10 +126,7 @@ impl Gateway {
     async fn create_queue(&self, name: &GroupId, change: &QueueChange) -> Result<Option<ChangedQueue>, Error> {
         let settings = change.of_new(name)?;
         self.authorize_creation(name, &settings)?;
-        if let Some(source) = settings.filter.clone() {
-            let compiled = self.compute(Work::Heavy, move || Expression::compile(&source).map(drop)).await?;
-            compiled.map_err(|detail| violation("/filter", "invalid-expression", detail))?;
-        }
+        self.check_filter(&settings).await?;
         match self.describe_group(name).await {
             Ok(_) => return Err(QueueError::NameOfGroup(name.clone()).into()),
             Err(error) if error.code() == ErrorCode::GroupNotFound => {}
@@ -142,15 +145,22 @@ impl Gateway {
             settings,
             signing_keys: Vec::new(),
             earlier_dead_letter_topics: BTreeSet::new(),
+            disabled_because: None,
         };
         self.put_queue(queue, None, change).await
+    }
+
+    async fn check_filter(&self, settings: &QueueSettings) -> Result<(), Error> {
+        let Some(source) = settings.filter.clone() else { return Ok(()) };
+        let compiled = self.compute(Work::Heavy, move || Expression::compile(&source).map(drop)).await?;
+        compiled.map_err(|detail| violation("/filter", "invalid-expression", detail))
     }
 
     /// Changes a queue's settings. If the webhook settings (`push`) are given, they replace the old ones completely. If
     /// a topic is removed from the queue, the topic's unfinished records are skipped.
     ///
     /// # Errors
-    /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order` or `filter`; otherwise as
+    /// [`QueueError::NotFound`]; [`Error::Invalid`], also for another `order`; otherwise as
     /// [`Gateway::ensure_queue`].
     pub async fn alter_queue(&self, name: &GroupId, change: &QueueChange) -> Result<ChangedQueue, Error> {
         self.authorize(Operation::AlterConfigs, Resource::group(name.as_str()))?;
@@ -169,13 +179,14 @@ impl Gateway {
             let change = change_of(&known.settings);
             let settings = change.applied_to(&known.settings)?;
 
-            let mut changed = differences(&settings, &known.settings).into_iter().map(|it| it.pointer);
-            if let Some(pointer) = changed.find(|pointer| matches!(pointer.as_str(), "/order" | "/filter")) {
-                return Err(violation(
-                    &pointer,
-                    "fixed",
-                    "this setting cannot be changed after the queue is created; create a new queue instead",
-                ));
+            if settings.rules.order != known.settings.rules.order {
+                let detail = "this setting cannot be changed after the queue is created; create a new queue instead";
+                return Err(violation("/order", "fixed", detail));
+            }
+            if settings.filter != known.settings.filter {
+                // Another filter can send other records to the queue's endpoint and workers.
+                self.authorize_reading(settings.topics.iter().map(TopicName::as_str))?;
+                self.check_filter(&settings).await?;
             }
 
             let queue = QueueDefinition { revision: known.revision + 1, settings, ..QueueDefinition::clone(&known) };
@@ -186,19 +197,19 @@ impl Gateway {
         Err(refusal(&CommandRejection::QueueChanged))
     }
 
-    /// Generates a new signing key for a push queue. The previous key also signs pushes for another 24 hours.
+    /// Generates a new signing key for a push queue. Each replaced key also signs pushes for another 24 hours.
     ///
     /// # Errors
-    /// [`QueueError::NotFound`]; [`Error::Invalid`] if the queue does not push.
+    /// [`QueueError::NotFound`]; [`Error::Invalid`] if the queue does not push, or has too many valid keys.
     pub async fn rotate_signing_key(&self, name: &GroupId) -> Result<SigningKey, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let known = self.queue_for(Operation::AlterConfigs, name)?;
-            let Some(last) = known.signing_keys.first() else {
+            if known.signing_keys.is_empty() {
                 return Err(violation("", "no-push", "the queue has no push endpoint, so it has no signing key"));
-            };
+            }
 
             let new = new_key()?;
-            let signing_keys = vec![new, SigningKey { ends_at: Some(self.now().after(OLD_KEY_TIME)), ..*last }];
+            let signing_keys = self.with_new_key(&known.signing_keys, new.clone())?;
             let queue =
                 QueueDefinition { revision: known.revision + 1, signing_keys, ..QueueDefinition::clone(&known) };
             if self.propose_queue(Command::PutQueue(Box::new(queue))).await? {
@@ -206,6 +217,38 @@ impl Gateway {
             }
         }
         Err(refusal(&CommandRejection::QueueChanged))
+    }
+
+    /// Puts a new key in front of the keys that are still valid. If the time is uncertain, keys stay valid longer.
+    fn with_new_key(&self, keys: &[SigningKey], new: SigningKey) -> Result<Vec<SigningKey>, Error> {
+        let now = self.clock().bounds();
+        let ends_at = Some(now.latest.after(OLD_KEY_TIME));
+        let valid =
+            keys.iter().filter(|key| key.bytes != new.bytes && key.ends_at.is_none_or(|end| now.earliest < end));
+        let mut keys = Vec::from_iter(valid.map(|key| SigningKey { ends_at: key.ends_at.or(ends_at), ..key.clone() }));
+        if keys.len() >= SIGNING_KEYS_MAX {
+            let detail = format!(
+                "the queue already signs with {SIGNING_KEYS_MAX} secrets; wait until the oldest one has expired, which \
+                 is 24 hours after it was replaced"
+            );
+            return Err(violation("", "too-many-secrets", detail));
+        }
+
+        keys.insert(0, new);
+        Ok(keys)
+    }
+
+    /// Pauses a push queue whose endpoint is gone or has failed for too long, and stores the reason. Does nothing if
+    /// the queue was changed meanwhile. Must be called on the node's own gateway.
+    ///
+    /// # Errors
+    /// A quorum error.
+    pub async fn disable_pushes(&self, queue: &QueueDefinition, reason: String) -> Result<(), Error> {
+        self.authorize_administrator()?;
+        let mut queue = QueueDefinition { revision: queue.revision + 1, ..queue.clone() };
+        queue.settings.rules.is_paused = true;
+        queue.disabled_because = Some(reason);
+        self.propose_queue(Command::PutQueue(Box::new(queue))).await.map(drop)
     }
 
     /// Deletes a queue and its state. Its topics, including the dead-letter topic, are kept.
@@ -246,11 +289,7 @@ impl Gateway {
         }
 
         let image = self.metadata().image;
-        if dead_letters_return(&image, &queue) {
-            let detail =
-                "dead letters would loop back to this queue through other queues; choose another dead-letter topic";
-            return Err(violation("/dead_letter_topic", "cycle", detail));
-        }
+        check_no_cycle(&image, &queue)?;
 
         let current = Vec::from_iter(settings.topics.iter().filter_map(|name| Some(image.topic(name.as_str())?.id)));
         queue.starts.retain(|topic, _| current.contains(topic));
@@ -266,12 +305,22 @@ impl Gateway {
         if let Some(topic) = settings.dead_letter_topic.as_ref().filter(|_| takes_over) {
             self.ensure_dead_letter_topic(&queue.name, topic).await?;
         }
+        if let Some(topic) = settings.push.as_ref().and_then(|push| push.attempts_topic.as_ref()).filter(|_| takes_over)
+        {
+            if image.queues.values().any(|other| other.settings.dead_letter_topic.as_ref() == Some(topic)) {
+                return Err(violation("/push/attempts_topic", "in-use", "the topic has the dead letters of a queue"));
+            }
+            self.ensure_written_topic(topic).await?;
+        }
         self.internal_topic(QueueCoordinator::TOPIC).await?;
 
-        let needs_key = settings.push.is_some() && queue.signing_keys.is_empty();
+        let needs_key = settings.push.is_some() && queue.signing_keys.is_empty() && change.signing_key.is_none();
         let new_key = needs_key.then(new_key).transpose()?;
-        queue.signing_keys.extend(new_key);
+        if let Some(key) = new_key.as_ref().or(change.signing_key.as_ref()) {
+            queue.signing_keys = self.with_new_key(&queue.signing_keys, key.clone())?;
+        }
         queue.signing_keys.retain(|_| settings.push.is_some());
+        queue.disabled_because.take_if(|_| !settings.rules.is_paused || settings.push.is_none());
 
         let is_stored = self.propose_queue(Command::PutQueue(Box::new(queue.clone()))).await?;
         Ok(is_stored.then(|| ChangedQueue { queue: Arc::new(queue), is_new: before.is_none(), new_key }))
@@ -342,23 +391,28 @@ impl Gateway {
             return Err(refusal(&CommandRejection::DeadLetterTopicInUse));
         }
 
-        match image.topic(name.as_str()) {
-            Some(_) => Ok(()),
-            None => {
-                let config = [
-                    ("cleanup.policy", "delete"),
-                    ("durability", "fsync"),
-                    ("max.message.bytes", &BATCH_BYTES_MAX.to_string()),
-                    ("retention.bytes", "-1"),
-                    ("retention.ms", DEAD_LETTER_RETENTION_MS),
-                ];
-                let config = BTreeMap::from(config.map(|(name, value)| (name.to_owned(), value.to_owned())));
-                let new = NewTopic { name: name.clone(), partitions: Some(1), replication_factor: None, config };
-                match self.create_topic(new).await {
-                    Ok(_) | Err(Error::TopicExists(_)) => Ok(()),
-                    Err(error) => Err(error),
-                }
-            }
+        self.ensure_written_topic(name).await
+    }
+
+    /// Checks that the caller may write to a topic for dead letters or push attempts, and creates it if it is missing.
+    async fn ensure_written_topic(&self, name: &TopicName) -> Result<(), Error> {
+        self.authorize(Operation::Write, Resource::topic(name.as_str()))?;
+        if self.metadata().image.topic(name.as_str()).is_some() {
+            return Ok(());
+        }
+
+        let config = [
+            ("cleanup.policy", "delete"),
+            ("durability", "fsync"),
+            ("max.message.bytes", &BATCH_BYTES_MAX.to_string()),
+            ("retention.bytes", "-1"),
+            ("retention.ms", DEAD_LETTER_RETENTION_MS),
+        ];
+        let config = BTreeMap::from(config.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let new = NewTopic { name: name.clone(), partitions: Some(1), replication_factor: None, config };
+        match self.create_topic(new).await {
+            Ok(_) | Err(Error::TopicExists(_)) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
@@ -389,21 +443,39 @@ fn lasting(caller: &Identity, accounts: &Accounts) -> Identity {
     }
 }
 
-/// Whether dead letters could loop back to this queue through the dead-letter topics of other queues.
-fn dead_letters_return(image: &MetadataImage, queue: &QueueDefinition) -> bool {
-    let mut reached = BTreeSet::new();
-    let mut next = Vec::from_iter(&queue.settings.dead_letter_topic);
-    while let Some(topic) = next.pop() {
-        if reached.insert(topic) {
-            let readers = image.queues.values().filter(|it| it.id != queue.id && it.settings.topics.contains(topic));
-            next.extend(readers.filter_map(|reader| reader.settings.dead_letter_topic.as_ref()));
+/// Checks that neither dead letters nor the records of push attempts can return to a queue through other queues.
+fn check_no_cycle(image: &MetadataImage, queue: &QueueDefinition) -> Result<(), Error> {
+    for written in queue.settings.written_topics() {
+        let mut reached = BTreeSet::new();
+        let mut next = vec![written];
+        while let Some(topic) = next.pop() {
+            if reached.insert(topic) {
+                let readers =
+                    image.queues.values().filter(|it| it.id != queue.id && it.settings.topics.contains(topic));
+                next.extend(readers.flat_map(|reader| reader.settings.written_topics()));
+            }
+        }
+
+        if queue.settings.topics.iter().any(|topic| reached.contains(topic)) {
+            let is_for_dead_letters = queue.settings.dead_letter_topic.as_ref() == Some(written);
+            let pointer = if is_for_dead_letters { "/dead_letter_topic" } else { "/push/attempts_topic" };
+            let detail = format!("the records in '{written}' would loop back to this queue through other queues");
+            return Err(violation(pointer, "cycle", detail));
         }
     }
-    queue.settings.topics.iter().any(|topic| reached.contains(topic))
+    Ok(())
+}
+
+fn other_secret() -> Difference {
+    Difference {
+        pointer: "/signing_secret".to_owned(),
+        wanted: "the secret in the request".to_owned(),
+        actual: "another secret".to_owned(),
+    }
 }
 
 fn new_key() -> Result<SigningKey, Error> {
-    let mut bytes = [0; 32];
+    let mut bytes = vec![0; 32];
     getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("cannot get random bytes: {error}")))?;
     Ok(SigningKey { bytes, ends_at: None })
 }

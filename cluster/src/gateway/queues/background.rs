@@ -8,14 +8,15 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tidegate_machines::queues::calls::{Call, QueueCall, Reply};
 use tidegate_model::error::Error;
-use tidegate_model::metadata::queue::{QueueDefinition, QueueId, QueueSettings, RunsAs};
+use tidegate_model::metadata::queue::{QueueDefinition, QueueId, RunsAs};
 use tidegate_model::security::{Identity, Method};
 use tidegate_model::tasks::spawn;
+use tidegate_types::Timestamp;
 use tokio::time::{interval, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::settings::QueueChange;
+use super::unexpected;
 use crate::coordinator::Recipient;
 use crate::gateway::Gateway;
 use crate::{PushStatus, StallCause};
@@ -151,19 +152,20 @@ impl Gateway {
         }
     }
 
-    /// Pauses a push queue because its webhook endpoint has responded that the endpoint no longer exists.
-    ///
-    /// Does nothing if the queue's push settings have changed meanwhile. Must be called on the node's own gateway.
+    /// Tells a queue's coordinator since when the push endpoint has accepted no record, or with `None` that it works.
+    /// Returns the time that the coordinator has stored, which is earlier if the failures began before a restart.
     ///
     /// # Errors
-    /// As [`Gateway::alter_queue`].
-    pub async fn pause_pushes(&self, queue: &QueueDefinition) -> Result<(), Error> {
-        self.authorize_administrator()?;
-        let pause = |now: &QueueSettings| QueueChange {
-            is_paused: (now.push == queue.settings.push).then_some(true),
-            ..QueueChange::default()
-        };
-        self.change_queue(&queue.name, pause).await.map(drop)
+    /// [`Error::LeaderUnavailable`], and write errors.
+    pub async fn report_failing_pushes(
+        &self,
+        queue: &QueueDefinition,
+        since: Option<Timestamp>,
+    ) -> Result<Option<Timestamp>, Error> {
+        match self.call_own_queue(queue, QueueCall::PushesFailing { revision: queue.revision, since }).await? {
+            Reply::PushesFailing(since) => Ok(since),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Sends a request to a queue's coordinator, which must run on this node. Pauses briefly before returning an error.

@@ -154,7 +154,7 @@ impl Gateway {
         queue: &QueueDefinition,
         topic: &Topic,
         letter: &DeadLetter,
-        QueueRecord { id, partition, record }: &QueueRecord,
+        QueueRecord { id, partition, record, .. }: &QueueRecord,
     ) -> Result<PendingProduce, ProduceError> {
         let record = record.get();
         let message = match (letter.reason, &letter.error) {
@@ -168,6 +168,7 @@ impl Gateway {
             }
             (_, Some(error)) => error.to_string(),
             (DeadReason::Rejected, None) => "a worker rejected the record".to_owned(),
+            (DeadReason::Operator, None) => "an operator ended the record's retries".to_owned(),
             (DeadReason::Failures, None) => {
                 format!("no worker acknowledged the record in {} deliveries", letter.failures)
             }

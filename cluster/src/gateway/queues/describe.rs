@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_machines::queues::calls::{Call, Description, QueueCall, Reply, SourceRef, SourceRefs, Summary};
+use tidegate_machines::queues::calls::{Call, Description, QueueCall, Reply, SourceRef, Summary};
 use tidegate_model::error::Error;
 use tidegate_model::log_state::{LogState, LogStates};
-use tidegate_model::metadata::queue::{Order, QueueDefinition};
-use tidegate_model::queues::{Address, Counts, OpenRecord, RecordState, Totals};
+use tidegate_model::metadata::queue::{Order, QueueDefinition, QueueId};
+use tidegate_model::queues::{Counts, End, OpenRecord, RecordState, Totals};
 use tidegate_types::record::schedule::Schedule;
-use tidegate_types::{GroupId, Offset, TopicPartition};
+use tidegate_types::{GroupId, Offset, Timestamp, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::read::{QueueRecord, Reader};
@@ -22,12 +22,13 @@ use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::limits::Permit;
+use crate::node::rates::{QueuePace, QueueReading, QueueReadings};
 use crate::{PushStatus, ShareMember, Stall, StallCause};
 
 /// How long a list request waits for the queues' coordinators, and how long a describe request waits for record reads.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of records and bytes that one peek returns. The first record may exceed the byte limit.
-const PEEK_RECORDS_MAX: usize = 1_000;
+pub(super) const PEEK_RECORDS_MAX: usize = 1_000;
 const PEEK_BYTES_MAX: usize = 4 << 20;
 
 /// A queue with its statistics.
@@ -70,6 +71,8 @@ pub struct QueueDescription {
     pub longest_keys: Vec<(PeekedRecord, usize)>,
     /// The status of the queue's webhook (push) deliveries.
     pub push: Option<PushStatus>,
+    /// Since when the push endpoint has accepted no record.
+    pub pushes_failing_since: Option<Timestamp>,
     /// The Kafka share consumers that read the queue.
     pub members: Vec<ShareMember>,
 }
@@ -82,14 +85,6 @@ pub struct PeekedRecord {
     pub record: QueueRecord,
 }
 
-/// A record in the dead-letter topic that has been neither queued for redelivery (redriven) nor discarded.
-#[derive(Debug, Clone)]
-pub struct PeekedDeadLetter {
-    /// The dead letter's offset in the dead-letter topic.
-    pub offset: Offset,
-    pub record: QueueRecord,
-}
-
 /// The records that a peek has read from a queue without leasing them.
 #[derive(Debug)]
 pub struct Peeked<R> {
@@ -99,22 +94,28 @@ pub struct Peeked<R> {
     pub memory: Permit,
 }
 
+impl<R> Peeked<R> {
+    /// Adds a record with this many `bytes`, unless the response is full. Returns whether it was added.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub(super) fn push(&mut self, bytes: usize, record: R) -> Result<bool, Error> {
+        if !self.records.is_empty() && self.memory.amount() + bytes > PEEK_BYTES_MAX {
+            return Ok(false);
+        }
+        self.memory.grow(bytes)?;
+        self.records.push(record);
+        Ok(true)
+    }
+}
+
 impl Gateway {
     /// Lists the queues that pass `is_wanted` and that the caller may describe, ordered by name.
     pub async fn list_queues(&self, is_wanted: impl Fn(&QueueDefinition) -> bool) -> Vec<QueueOverview> {
         let image = self.metadata().image;
         let queues = image.queues.values().filter(|queue| self.sees_group(&queue.name) && is_wanted(queue));
         let queues = Vec::from_iter(queues.cloned());
-        let deadline = Instant::now() + QUERY_TIMEOUT;
-
-        let coordinators = BTreeSet::from_iter(queues.iter().filter_map(|queue| self.coordinator_of_queue(queue).ok()));
-        let calls = coordinators.iter().map(|at| timeout_at(deadline, self.broker.queues().call(at, Call::Summaries)));
-        let mut summaries = BTreeMap::new();
-        for reply in join_all(Vec::from_iter(calls)).await {
-            if let Ok(Ok(Reply::Summaries(of_one))) = reply {
-                summaries.extend(of_one.into_iter().map(|summary| (summary.id, summary)));
-            }
-        }
+        let mut summaries = self.queue_summaries(&queues).await;
 
         let logs = self.logs_of_queues(queues.iter().filter_map(|queue| summaries.get(&queue.id))).await;
         let deadline = Instant::now() + QUERY_TIMEOUT;
@@ -127,6 +128,49 @@ impl Gateway {
             overviews.push(QueueOverview { queue, stats });
         }
         overviews
+    }
+
+    /// Asks the coordinators of these queues for their statistics. Those that do not respond in time are left out.
+    pub(super) async fn queue_summaries(&self, queues: &[Arc<QueueDefinition>]) -> BTreeMap<QueueId, Summary> {
+        let deadline = Instant::now() + QUERY_TIMEOUT;
+        let coordinators = BTreeSet::from_iter(queues.iter().filter_map(|queue| self.coordinator_of_queue(queue).ok()));
+        let calls = coordinators.iter().map(|at| timeout_at(deadline, self.broker.queues().call(at, Call::Summaries)));
+        let mut summaries = BTreeMap::new();
+        for reply in join_all(Vec::from_iter(calls)).await {
+            if let Ok(Ok(Reply::Summaries(of_one))) = reply {
+                summaries.extend(of_one.into_iter().map(|summary| (summary.id, summary)));
+            }
+        }
+        summaries
+    }
+
+    /// Reads the counts of all queues for their history.
+    pub(crate) async fn read_queues(&self) -> QueueReadings {
+        let queues = Vec::from_iter(self.metadata().image.queues.values().cloned());
+        let summaries = self.queue_summaries(&queues).await;
+        let logs = self.logs_of_queues(summaries.values()).await;
+
+        let read = |queue: &QueueDefinition| {
+            let summary = summaries.get(&queue.id)?;
+            let (unread, _) = unread_and_dead(queue, summary, &logs);
+            let total = |end| summary.totals.get(&end).copied().unwrap_or(0);
+            Some(QueueReading {
+                ready: unread.saturating_add(summary.counts.ready as u64),
+                blocked: summary.counts.blocked as u64,
+                acknowledged: total(End::Acknowledged),
+                dead_lettered: total(End::Dead),
+            })
+        };
+        queues.iter().map(|queue| (queue.id, read(queue))).collect()
+    }
+
+    /// Returns the last hour's samples of a queue's backlog and rates, oldest first.
+    ///
+    /// # Errors
+    /// As [`Gateway::queue`].
+    pub fn queue_history(&self, name: &GroupId) -> Result<Vec<(Timestamp, QueuePace)>, Error> {
+        let queue = self.queue(name)?;
+        Ok(self.broker.rates().queue_paces(queue.id))
     }
 
     /// Whether this node coordinates a queue.
@@ -143,7 +187,7 @@ impl Gateway {
         let Reply::Describe(description) = self.call_queue(&queue, QueueCall::Describe).await? else {
             return Err(unexpected());
         };
-        let Description { summary, longest_keys: mut keys, push, members } = *description;
+        let Description { summary, longest_keys: mut keys, push, pushes_failing_since, members } = *description;
         let deadline = Instant::now() + QUERY_TIMEOUT;
 
         // Omit keys with a single record that has never failed, because they block nothing.
@@ -160,7 +204,7 @@ impl Gateway {
 
         let logs = self.logs_of_queues([&summary].into_iter()).await;
         let stats = self.queue_stats(&queue, summary, &logs, deadline).await;
-        Ok(QueueDescription { queue, stats, longest_keys, push, members })
+        Ok(QueueDescription { queue, stats, longest_keys, push, pushes_failing_since, members })
     }
 
     /// Returns unfinished records without leasing them, selected by state, by key, or both.
@@ -186,58 +230,15 @@ impl Gateway {
         else {
             return Err(unexpected());
         };
-        let wanted = records.into_iter().map(|open| (open.address, open));
-        self.read_all(&queue, &sources, wanted, |open, record| PeekedRecord { open, record }).await
-    }
+        self.authorize_sources(&queue, &sources)?;
 
-    /// Reads a queue's dead letters starting at an offset, omitting those that were already queued for redelivery
-    /// (redriven) or discarded.
-    ///
-    /// # Errors
-    /// As [`Gateway::choose_dead_letters`].
-    pub async fn peek_dead_letters(
-        &self,
-        name: &GroupId,
-        from: u64,
-        most: usize,
-    ) -> Result<Peeked<PeekedDeadLetter>, Error> {
-        let queue = self.queue_to_manage(name)?;
-        within("?max_records", most, 1..=PEEK_RECORDS_MAX)?;
-        let (of, log) = self.dead_letter_log(&queue).await?;
-        let Reply::Describe(description) = self.call_queue(&queue, QueueCall::Describe).await? else {
-            return Err(unexpected());
-        };
-
-        let summary = &description.summary;
-        let known = summary.sources.iter().find(|(_, source)| source.has_dead_letters && source.of == of);
-        let (&source, _) = known.ok_or(Error::LeaderUnavailable)?;
-        let ranges = unchosen(&summary.marks[&source], &log).into_iter();
-        let offsets =
-            ranges.flat_map(|offsets| offsets.start.get().max(from)..offsets.end.get()).filter_map(Offset::new);
-
-        let sources = SourceRefs::from([(source, SourceRef { of, epoch: log.epoch, has_dead_letters: true })]);
-        let wanted = Vec::from_iter(offsets.take(most).map(|offset| (Address { source, offset }, offset)));
-        self.read_all(&queue, &sources, wanted.into_iter(), |offset, record| PeekedDeadLetter { offset, record }).await
-    }
-
-    async fn read_all<K, R>(
-        &self,
-        queue: &QueueDefinition,
-        sources: &SourceRefs,
-        wanted: impl Iterator<Item = (Address, K)>,
-        combine: impl Fn(K, QueueRecord) -> R,
-    ) -> Result<Peeked<R>, Error> {
-        self.authorize_sources(queue, sources)?;
-        let mut reader = Reader::new(self, queue, sources);
+        let mut reader = Reader::new(self, &queue, &sources);
         let mut peeked = Peeked { records: Vec::new(), memory: self.response_memory().admit(0)? };
-        for (address, known) in wanted {
-            let Ok(record) = reader.get(address).await? else { continue };
-            let bytes = record.record.get().content_bytes();
-            if !peeked.records.is_empty() && peeked.memory.amount() + bytes > PEEK_BYTES_MAX {
+        for open in records {
+            let Ok(record) = reader.get(open.address).await? else { continue };
+            if !peeked.push(record.record.get().content_bytes(), PeekedRecord { open, record })? {
                 break;
             }
-            peeked.memory.grow(bytes)?;
-            peeked.records.push(combine(known, record));
         }
         Ok(peeked)
     }
@@ -255,19 +256,7 @@ impl Gateway {
         logs: &LogStates,
         deadline: Instant,
     ) -> QueueStats {
-        let mut unread = 0;
-        let mut dead = 0;
-        for (index, source) in &summary.sources {
-            let Some((log, marks)) = logs.get(&source.of.name()).ok().zip(summary.marks.get(index)) else { continue };
-            let within_log =
-                |offsets: &Range<Offset>| offsets.end.min(log.records_end).since(offsets.start.max(log.log_start));
-            unread +=
-                marks.iter().filter(|(_, is_unread)| *is_unread).map(|(offsets, _)| within_log(offsets)).sum::<u64>();
-            if source.has_dead_letters && queue.settings.dead_letter_topic.as_ref() == Some(&source.of.topic) {
-                dead += unchosen(marks, log).iter().map(within_log).sum::<u64>();
-            }
-        }
-
+        let (unread, dead) = unread_and_dead(queue, &summary, logs);
         let oldest_ready = timeout_at(deadline, self.oldest(queue, &summary)).await.ok().flatten();
         let Summary { counts, totals, mut stalls, waiting_workers, members, .. } = summary;
         let missing = queue.settings.topics.iter().filter(|topic| self.broker.topic(topic.as_str()).is_err());
@@ -280,6 +269,11 @@ impl Gateway {
                                 queue's topics"
                     .to_owned()
             });
+        }
+        if let Some(reason) = &queue.disabled_because {
+            let detail = format!("the endpoint is disabled until the queue is resumed, because {reason}");
+            stalls.retain(|stall| stall.cause != StallCause::Push);
+            stalls.push(Stall { cause: StallCause::Push, detail });
         }
         if self.has_credential_ended(queue) {
             let (cause, setting) = match queue.settings.push {
@@ -315,8 +309,24 @@ impl Gateway {
     }
 }
 
+/// Counts the offsets that a queue has not read yet, and its dead letters that are neither redriven nor discarded.
+fn unread_and_dead(queue: &QueueDefinition, summary: &Summary, logs: &LogStates) -> (u64, u64) {
+    let mut unread = 0;
+    let mut dead = 0;
+    for (index, source) in &summary.sources {
+        let Some((log, marks)) = logs.get(&source.of.name()).ok().zip(summary.marks.get(index)) else { continue };
+        let within_log =
+            |offsets: &Range<Offset>| offsets.end.min(log.records_end).since(offsets.start.max(log.log_start));
+        unread += marks.iter().filter(|(_, is_unread)| *is_unread).map(|(offsets, _)| within_log(offsets)).sum::<u64>();
+        if source.has_dead_letters && queue.settings.dead_letter_topic.as_ref() == Some(&source.of.topic) {
+            dead += unchosen(marks, log).iter().map(within_log).sum::<u64>();
+        }
+    }
+    (unread, dead)
+}
+
 /// The offset ranges of a dead-letter topic that have been neither queued for redelivery (redriven) nor discarded.
-fn unchosen(marks: &[(Range<Offset>, bool)], log: &LogState) -> Vec<Range<Offset>> {
+pub(super) fn unchosen(marks: &[(Range<Offset>, bool)], log: &LogState) -> Vec<Range<Offset>> {
     let starts = [Offset::ZERO].into_iter().chain(marks.iter().map(|(offsets, _)| offsets.end));
     let ends = marks.iter().map(|(offsets, _)| offsets.start).chain([Offset::MAX]);
     starts.zip(ends).map(|(start, end)| start.max(log.log_start)..end.min(log.records_end)).collect()

@@ -6,14 +6,20 @@
 //! | `settings`, `admin` | checking settings; creating, changing and deleting a queue |
 //! | `work`, `receipt` | receiving and settling records |
 //! | `describe`, `positions` | statistics and unfinished records; seeking, redriving and discarding |
+//! | `jobs`, `dead_letter_search` | looking up and changing one record; listing and searching dead letters |
+//! | `gaps` | what a queue must know before a trim |
 //! | `share` | Kafka's share consumers |
-//! | `background`, `scanner`, `dead_letters` | the tasks on the node of the coordinator |
+//! | `background`, `scanner`, `key_order`, `dead_letters` | the tasks on the node of the coordinator |
 //! | `read` | reading the records that a coordinator refers to by offset |
 
 pub(super) mod admin;
 pub(super) mod background;
+pub(super) mod dead_letter_search;
 mod dead_letters;
 pub(super) mod describe;
+mod gaps;
+pub(super) mod jobs;
+mod key_order;
 pub(super) mod positions;
 pub(super) mod read;
 mod receipt;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidegate_machines::queues::calls::{Position, QueueCall, Reply};
+use tidegate_machines::queues::calls::{Position, QueueCall, Reply, SourceLog};
 use tidegate_model::error::{Error, QueueError, RangeReason};
 use tidegate_model::log_state::{LogState, PartitionRef};
 use tidegate_model::metadata::image::Topic;
@@ -105,13 +105,10 @@ impl Gateway {
         }
 
         if !discarded.is_empty() {
-            let (of, log) = self.dead_letter_log(&queue).await?;
-            discarded.iter().try_for_each(|offsets| check_end(offsets.end.get(), &log).map(drop))?;
-            self.call_queue(
-                &queue,
-                QueueCall::Choose { of, log, offsets: discarded, choice: DeadLetterChoice::Discard },
-            )
-            .await?;
+            let log = self.dead_letter_log(&queue).await?;
+            discarded.iter().try_for_each(|offsets| check_end(offsets.end.get(), &log.state).map(drop))?;
+            self.call_queue(&queue, QueueCall::Choose { log, offsets: discarded, choice: DeadLetterChoice::Discard })
+                .await?;
         }
         self.call_queue(&queue, QueueCall::Seek { positions }).await.map(drop)
     }
@@ -128,14 +125,14 @@ impl Gateway {
         choice: DeadLetterChoice,
     ) -> Result<u64, Error> {
         let queue = self.queue_to_manage(name)?;
-        let (of, log) = self.dead_letter_log(&queue).await?;
+        let log = self.dead_letter_log(&queue).await?;
         let offsets = match letters {
             DeadLetters::Before(end) => {
-                Vec::from_iter([Offset::ZERO..check_end(end.unwrap_or(log.last_stable.get()), &log)?])
+                Vec::from_iter([Offset::ZERO..check_end(end.unwrap_or(log.state.last_stable.get()), &log.state)?])
             }
             DeadLetters::At(offsets) => {
                 within("/offsets", offsets.len(), 1..=RANGES_MAX)?;
-                let single = |&offset: &u64| match check_end(offset.saturating_add(1), &log) {
+                let single = |&offset: &u64| match check_end(offset.saturating_add(1), &log.state) {
                     Err(Error::OffsetOutOfRange { earliest, latest, reason, .. }) => {
                         Err(Error::OffsetOutOfRange { requested: offset, earliest, latest, reason })
                     }
@@ -144,23 +141,32 @@ impl Gateway {
                 offsets.iter().map(single).collect::<Result<_, _>>()?
             }
         };
-        match self.call_queue(&queue, QueueCall::Choose { of, log, offsets, choice }).await? {
-            Reply::Choose(count) => Ok(count),
+        match self.call_queue(&queue, QueueCall::Choose { log, offsets, choice }).await? {
+            Reply::Count(count) => Ok(count),
             _ => Err(unexpected()),
         }
     }
 
     /// Returns the partition that holds a queue's dead letters, after checking that the caller may read it.
-    pub(super) async fn dead_letter_log(&self, queue: &QueueDefinition) -> Result<(PartitionRef, LogState), Error> {
+    pub(super) async fn dead_letter_log(&self, queue: &QueueDefinition) -> Result<SourceLog, Error> {
         let missing = || QueueError::Refused("the queue has no dead-letter topic".to_owned());
         let name = queue.settings.dead_letter_topic.as_ref().ok_or_else(missing)?;
         self.authorize_reading([name.as_str()])?;
 
-        let topic = self.topic(name.as_str())?;
-        check_restored(&topic)?;
-        let of = PartitionRef::new(&topic, PartitionIndex::new(0));
-        let log = self.broker.logs().describe(vec![of.name()], LeaderWait::Full).await.get(&of.name())?.clone();
-        Ok((of, log))
+        self.source_log(&*self.topic(name.as_str())?, PartitionIndex::new(0), true).await
+    }
+
+    /// Asks the leader of a partition that a queue reads for the state of its log.
+    pub(super) async fn source_log(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        has_dead_letters: bool,
+    ) -> Result<SourceLog, Error> {
+        check_restored(topic)?;
+        let of = PartitionRef::new(topic, partition);
+        let state = self.broker.logs().describe(vec![of.name()], LeaderWait::Full).await.get(&of.name())?.clone();
+        Ok(SourceLog { of, has_dead_letters, state })
     }
 
     /// Resolves `from` to an offset in each partition of a topic.

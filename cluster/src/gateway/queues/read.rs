@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 
-use tidegate_machines::queues::calls::{SourceRef, SourceRefs};
+use tidegate_machines::queues::calls::{SourceLog, SourceRef, SourceRefs};
 use tidegate_model::cursor::LogPosition;
 use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
@@ -54,6 +55,16 @@ pub struct QueueRecord {
     pub partition: TopicPartition,
     /// The record. If it has no encoding of its own, the topic's encoding is filled in.
     pub record: OwnedRecord,
+    /// When the queue wrote the dead letter from which this record was read.
+    pub dead_at: Option<Timestamp>,
+}
+
+/// The index of the only partition in [`only_source`].
+pub(super) const ONLY_SOURCE: SourceIndex = SourceIndex(0);
+
+/// The sources for a [`Reader`] of one log that the caller has looked up itself.
+pub(super) fn only_source(SourceLog { of, has_dead_letters, state }: &SourceLog) -> SourceRefs {
+    [(ONLY_SOURCE, SourceRef { of: of.clone(), epoch: state.epoch, has_dead_letters: *has_dead_letters })].into()
 }
 
 /// Returns the value of the record's last header with this name.
@@ -77,7 +88,7 @@ struct OpenSource {
     topic: Arc<Topic>,
     log: LogHandle,
     /// The readable offsets whose records have not been deleted or truncated since the queue scanned them.
-    kept: std::ops::Range<Offset>,
+    kept: Range<Offset>,
     chunk: Option<Arc<Chunk>>,
 }
 
@@ -111,7 +122,8 @@ impl<'r> Reader<'r> {
         open.log.count_read(1, record.content_bytes() as u64);
         let record = Record { encoding: record.encoding.or(open.topic.config.value_encoding), ..record };
         let original = named.has_dead_letters.then(|| original_of(&record)).flatten();
-        Ok(Ok(original.unwrap_or_else(|| plain(self.queue, &open.topic, named.of.partition, &record))))
+        let found = original.unwrap_or_else(|| plain(self.queue, &open.topic, named.of.partition, &record));
+        Ok(Ok(QueueRecord { dead_at: named.has_dead_letters.then_some(record.timestamp), ..found }))
     }
 }
 
@@ -124,7 +136,12 @@ fn plain(queue: &QueueDefinition, topic: &Topic, partition: PartitionIndex, reco
     let mut id = String::with_capacity(ID_BYTES_MAX);
     // Writing to a string cannot fail.
     let _ = write!(id, "{hash:016x}-{partition}-{}", record.offset);
-    QueueRecord { id, partition: TopicPartition { topic: topic.name.clone(), partition }, record: record.into() }
+    QueueRecord {
+        id,
+        partition: TopicPartition { topic: topic.name.clone(), partition },
+        record: record.into(),
+        dead_at: None,
+    }
 }
 
 /// Reconstructs the original record from a dead letter. `None` if the dead letter is not a copy that a queue wrote.
@@ -138,10 +155,36 @@ fn original_of(letter: &Record<'_>) -> Option<QueueRecord> {
     let timestamp = text_header(letter, header::TIMESTAMP)?.parse().map(Timestamp::from_millis).ok()?;
 
     let record = OwnedRecord::from(&Record { offset, timestamp, ..*letter });
-    Some(QueueRecord { id, partition: TopicPartition { topic, partition }, record })
+    Some(QueueRecord { id, partition: TopicPartition { topic, partition }, record, dead_at: None })
 }
 
 impl Gateway {
+    /// Adds the ranges within `offsets` that have no committed record to `gaps`, in ascending order. Stops early after
+    /// reading `max_bytes`, or when `gaps` has `max_gaps` entries.
+    pub(super) async fn find_gaps(
+        &self,
+        source: &SourceRef,
+        mut offsets: Range<Offset>,
+        (max_bytes, max_gaps): (usize, usize),
+        gaps: &mut Vec<Range<Offset>>,
+    ) -> Result<(), Error> {
+        let open = self.open_source(source, offsets.start).await?;
+        offsets.end = offsets.end.min(open.kept.end);
+
+        let mut bytes = 0;
+        while !offsets.is_empty() && bytes < max_bytes && gaps.len() < max_gaps {
+            let Some(chunk) = self.chunk_at(&open.log, offsets.start, READ_BYTES).await? else { break };
+            let end = chunk.offsets.end.min(offsets.end);
+            let present = chunk.records_from(offsets.start).map(|record| record.offset).take_while(|it| *it < end);
+            for offset in present.chain([end]) {
+                gaps.extend(Some(offsets.start..offset).filter(|gap| !gap.is_empty()));
+                offsets.start = offset.next().min(end);
+            }
+            bytes += chunk.bytes;
+        }
+        Ok(())
+    }
+
     /// Opens the log of one of the queue's partitions, to read the previously scanned record at `offset`.
     async fn open_source(&self, source: &SourceRef, offset: Offset) -> Result<OpenSource, Error> {
         let topic = self.topic_of(&source.of)?;
@@ -220,7 +263,7 @@ impl Gateway {
 
 /// The range of readable offsets at which the log still has the same records that the queue scanned. It excludes
 /// offsets that were truncated after a leader change.
-fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<std::ops::Range<Offset>, Error> {
+fn kept_offsets(log: &LogHandle, source: &SourceRef) -> Result<Range<Offset>, Error> {
     let readable = log.readable()?;
     Ok(readable.start..end_since(log, source, readable.end)?.unwrap_or(readable.end))
 }

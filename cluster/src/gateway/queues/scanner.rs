@@ -15,12 +15,14 @@ use tidegate_model::metadata::queue::{Order, QueueDefinition, Start};
 use tidegate_model::queues::{DeadReason, Priority, Scan, ScannedRecord, SourceIndex};
 use tidegate_model::security::Direction;
 use tidegate_model::security::quota::QuotaWait;
+use tidegate_types::partitioner::partition_for_key;
 use tidegate_types::record::schedule::Schedule;
 use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp};
 use tokio::time::{Instant, timeout};
 
 use super::background::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::key_hash;
+use super::key_order::{KeyOrder, stage_of};
 use super::read::{end_since, header, text_header};
 use crate::StallCause;
 use crate::expression::Expression;
@@ -78,6 +80,7 @@ struct Scanner<'s> {
     resumes_at: Instant,
     /// Whether the scanner's last pass left records unread because of the queue owner's read quota.
     is_throttled: bool,
+    key_order: KeyOrder,
 }
 
 struct OpenLog {
@@ -92,6 +95,8 @@ struct Read {
     planned: PlannedSource,
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
+    /// If set, the scan stops at the first key that belongs to another partition under this partition count.
+    stage: Option<u32>,
     chunk: Arc<Chunk>,
     /// Counts the records in `chunk` against the memory limit until they are filtered, even if the cache evicts them
     /// first.
@@ -136,6 +141,7 @@ impl Gateway {
             quota: QuotaWait::default(),
             resumes_at: Instant::now(),
             is_throttled: false,
+            key_order: KeyOrder::default(),
         };
         let mut plan = None;
         loop {
@@ -159,6 +165,7 @@ impl Scanner<'_> {
         if self.generation.replace(plan.generation) != Some(plan.generation) {
             // The coordinator has ignored or lost what it was told last.
             self.logs.values_mut().for_each(|open| open.start = Offset::ZERO);
+            self.key_order = KeyOrder::default();
         }
 
         for _ in 0..plan.sources.len() {
@@ -171,14 +178,20 @@ impl Scanner<'_> {
             self.next_full_check = Instant::now() + WORK_WAIT;
         }
 
-        let results = self.poll_sources(&plan).await;
+        let mut results = self.poll_sources(&plan).await;
+        results.partition_counts = self.key_order.next_stages(self.node, &plan).await;
+        if self.is_replaced() {
+            // The records may have been written after the filter was changed. This task is about to be cancelled.
+            return std::future::pending().await;
+        }
         if !results.is_empty() {
             let next = self.report(Some(plan), results).await;
             self.generation.take_if(|_| next.is_none());
             return next;
         }
 
-        let wait = if self.needs_retry(&plan) || self.is_throttled { ERROR_PAUSE } else { WORK_WAIT };
+        let must_retry = self.needs_retry(&plan) || self.is_throttled || self.key_order.lacks_ends();
+        let wait = if must_retry { ERROR_PAUSE } else { WORK_WAIT };
         let call = QueueCall::Scan { generation: Some(plan.generation), results, paused: paused(&plan), wait };
         tokio::select! {
             reply = self.node.call_own_queue(self.queue, call) => match reply {
@@ -217,6 +230,11 @@ impl Scanner<'_> {
             plan.sources[position] = planned;
         }
         Some(ScanPlan { memory: next.memory, ..plan })
+    }
+
+    fn is_replaced(&self) -> bool {
+        let metadata = self.node.broker.fetch_context().metadata.borrow();
+        metadata.image.queues.get(&self.queue.name).is_some_and(|now| now.revision > self.queue.revision)
     }
 
     fn needs_retry(&self, plan: &ScanPlan) -> bool {
@@ -293,7 +311,9 @@ impl Scanner<'_> {
         let unchecked = std::mem::take(&mut self.unchecked);
         for planned in unchecked.into_iter().filter_map(|index| Some(&plan.sources[plan.position(index)?])) {
             match self.compare(planned, &mut results) {
-                Ok(Some(offsets)) if self.has_room => unread.push((planned, offsets)),
+                Ok(Some(offsets)) if self.has_room && !self.key_order.has_stopped(planned) => {
+                    unread.push((planned, offsets))
+                }
                 Ok(_) if self.logs.contains_key(&planned.index) => _ = self.failed.remove(&planned.index),
                 Ok(_) => {}
                 Err(error) => self.fail(planned, &error),
@@ -316,7 +336,7 @@ impl Scanner<'_> {
         unread.truncate(ROUND_SOURCES);
 
         let bytes = ROUND_BYTES / unread.len().max(2);
-        let reads = unread.iter().map(|(planned, offsets)| self.read(planned, offsets.clone(), bytes));
+        let reads = unread.iter().map(|(planned, offsets)| self.read(plan, planned, offsets.clone(), bytes));
         let mut all = Vec::new();
         for ((planned, _), read) in unread.iter().zip(join_all(Vec::from_iter(reads)).await) {
             match read {
@@ -327,17 +347,26 @@ impl Scanner<'_> {
                 Err(error) => self.fail(planned, &error),
             }
         }
-        let ends = Vec::from_iter(all.iter().map(|read| read.chunk.offsets.end));
-        results.scans = self.judge(all).await.unwrap_or_default();
+        results.scans = self.scans_of(all).await;
+        results
+    }
+
+    /// Filters the records that were read, and returns the scans that make progress.
+    async fn scans_of(&mut self, reads: Vec<Read>) -> Vec<Scan> {
+        let sources = Vec::from_iter(reads.iter().map(|read| (read.planned.clone(), read.chunk.offsets.end)));
+        let scans = self.judge(reads).await.unwrap_or_default();
 
         let now = self.node.now();
-        for (scan, end) in results.scans.iter().zip(ends) {
+        for ((scan, has_stopped), (planned, end)) in scans.iter().zip(sources) {
+            if *has_stopped {
+                self.key_order.stop(&planned, scan.offsets.end);
+            }
             let is_delayed = !scan.records.is_empty() && scan.records.iter().all(|record| record.due > Some(now));
             if let Some(open) = self.logs.get(&scan.source).filter(|_| is_delayed && scan.offsets.end == end) {
                 self.node.broker.chunks().forget(open.log.version(), end);
             }
         }
-        results
+        scans.into_iter().map(|(scan, _)| scan).filter(|scan| !scan.offsets.is_empty()).collect()
     }
 
     /// If a log has changed other than by appends, for example by truncation, adds that change to `results`. If it has
@@ -359,7 +388,13 @@ impl Scanner<'_> {
     }
 
     /// Reads a partition's records at `offsets`; `None` if they were deleted meanwhile.
-    async fn read(&self, planned: &PlannedSource, offsets: Range<Offset>, bytes: usize) -> Result<Option<Read>, Error> {
+    async fn read(
+        &self,
+        plan: &ScanPlan,
+        planned: &PlannedSource,
+        offsets: Range<Offset>,
+        bytes: usize,
+    ) -> Result<Option<Read>, Error> {
         let OpenLog { log, .. } = &self.logs[&planned.index];
         let epoch = log.position(offsets.start).epoch;
         let topic = self.node.topic_of(&planned.source.of)?;
@@ -368,10 +403,11 @@ impl Scanner<'_> {
         let Some(chunk) = chunk.unwrap_or(Err(Error::LeaderUnavailable))? else { return Ok(None) };
         let offsets = offsets.start..offsets.end.min(chunk.offsets.end);
         let memory = self.owner.limit(LimitKind::Queues).admit(if self.filter.is_some() { chunk.bytes } else { 0 })?;
-        Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, chunk, _memory: memory }))
+        let stage = stage_of(&topic, plan).filter(|_| !planned.source.has_dead_letters);
+        Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, stage, chunk, _memory: memory }))
     }
 
-    async fn judge(&mut self, reads: Vec<Read>) -> Result<Vec<Scan>, Error> {
+    async fn judge(&mut self, reads: Vec<Read>) -> Result<Vec<(Scan, bool)>, Error> {
         let bytes_per_second = self.owner.bytes_within(Direction::Out, Duration::from_secs(1));
         let judge = Classifier {
             is_ordered_by_key: self.queue.settings.rules.order == Order::Key,
@@ -414,7 +450,8 @@ struct Classifier {
 }
 
 impl Classifier {
-    fn scan(&self, read: &Read, skipped_bytes: &mut usize) -> Scan {
+    /// Returns the scan, and whether it has stopped at a record from a later stage ([`key_order`](super::key_order)).
+    fn scan(&self, read: &Read, skipped_bytes: &mut usize) -> (Scan, bool) {
         let mut scan =
             Scan { source: read.planned.index, offsets: read.offsets.clone(), epoch: read.epoch, records: Vec::new() };
         let begun = Instant::now();
@@ -425,12 +462,17 @@ impl Classifier {
                 scan.offsets.end = record.offset;
                 break;
             }
+            let has_moved = |(key, count)| partition_for_key(key, count) != read.planned.source.of.partition;
             match self.record(read, &record) {
+                Some(scanned) if scanned.key.is_some() && record.key.zip(read.stage).is_some_and(has_moved) => {
+                    scan.offsets.end = record.offset;
+                    return (scan, true);
+                }
                 Some(scanned) => scan.records.push(scanned),
                 None => *skipped_bytes += record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len),
             }
         }
-        scan
+        (scan, false)
     }
 
     /// Extracts the fields that the queue's coordinator needs from a record. Returns `None` if the record does not

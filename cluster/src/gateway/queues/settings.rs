@@ -8,7 +8,9 @@ use std::ops::RangeInclusive;
 use serde_json::{Value, json};
 use siphasher::sip::SipHasher24;
 use tidegate_model::error::{Difference, Error};
-use tidegate_model::metadata::queue::{Backoff, OnExpiry, Order, Push, PushFormat, QueueRules, QueueSettings};
+use tidegate_model::metadata::queue::{
+    Backoff, OnExpiry, Order, Push, PushFormat, QueueRules, QueueSettings, SigningKey,
+};
 use tidegate_model::security::principal::Principal;
 use tidegate_types::{GroupId, TopicName};
 
@@ -42,6 +44,7 @@ pub struct QueueChange {
     pub topics: Option<BTreeSet<TopicName>>,
     /// Where to start in newly added topics.
     pub from: QueueStart,
+    /// An empty text removes the filter.
     pub filter: Option<String>,
     pub order: Option<Order>,
     pub lease_ms: Option<u32>,
@@ -53,6 +56,11 @@ pub struct QueueChange {
     pub is_paused: Option<bool>,
     pub dead_letter_topic: Option<Option<TopicName>>,
     pub push: Option<Option<Push>>,
+    /// Whether the request has left out the headers in `push`. The current ones then stay if the URL is the same. They
+    /// are secrets, so they never go to a URL for which they were not set.
+    pub keeps_headers: bool,
+    /// The key that signs the queue's pushes, instead of the current or a generated one.
+    pub signing_key: Option<SigningKey>,
     /// The user that the queue runs as, instead of the caller. Naming another user requires `alter` on the cluster.
     pub runs_as: Option<Principal>,
 }
@@ -86,7 +94,7 @@ impl QueueChange {
         };
         let settings = QueueSettings {
             topics: self.topics.clone().unwrap_or(topics),
-            filter: self.filter.clone().or(filter),
+            filter: self.filter.clone().or(filter).filter(|source| !source.is_empty()),
             lease_ms: self.lease_ms.unwrap_or(lease_ms),
             dead_letter_topic: self.dead_letter_topic.clone().unwrap_or(dead_letter_topic),
             rules: QueueRules {
@@ -96,9 +104,21 @@ impl QueueChange {
                 on_expiry: self.on_expiry.unwrap_or(rules.on_expiry),
                 is_paused: self.is_paused.unwrap_or(rules.is_paused),
             },
-            push: self.push.clone().unwrap_or(push),
+            push: self.applied_to_push(push),
         };
+        if self.signing_key.is_some() && settings.push.is_none() {
+            return Err(violation("/signing_secret", "no-push", "a signing secret needs a push endpoint"));
+        }
         check(&settings).map(|()| settings)
+    }
+
+    fn applied_to_push(&self, known: Option<Push>) -> Option<Push> {
+        match (self.push.clone(), known) {
+            (Some(Some(new)), Some(known)) if self.keeps_headers && new.url == known.url => {
+                Some(Push { headers: known.headers, ..new })
+            }
+            (new, known) => new.unwrap_or(known),
+        }
     }
 }
 
@@ -160,13 +180,26 @@ fn check(settings: &QueueSettings) -> Result<(), Error> {
     let Some(push) = push else { return Ok(()) };
     within("/push/concurrency", push.concurrency, 1..=256)?;
     within("/push/max_records", push.max_records, 1..=if push.format == PushFormat::Raw { 1 } else { 1_000 })?;
-    within("/push/timeout_ms", push.timeout_ms, 100..=900_000)
+    within("/push/timeout_ms", push.timeout_ms, 100..=900_000)?;
+    push.disable_after_ms.map_or(Ok(()), |millis| within("/push/disable_after_ms", millis, 1_000..=BACKOFF_MS_MAX))?;
+
+    let is_taken = |it: &TopicName| it.is_internal() || topics.contains(it) || dead_letter_topic.as_ref() == Some(it);
+    if push.attempts_topic.as_ref().is_some_and(is_taken) {
+        let detail = "the topic for attempts must not be an internal topic, the dead-letter topic, or a topic that the \
+                      queue reads";
+        return Err(violation("/push/attempts_topic", "own-topic", detail));
+    }
+    Ok(())
 }
 
 /// Lists the settings whose actual values differ from the requested ones.
 pub(super) fn differences(wanted: &QueueSettings, actual: &QueueSettings) -> Vec<Difference> {
     let pairs = fields(wanted).into_iter().zip(fields(actual)).filter(|(wanted, actual)| wanted != actual);
-    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let text = |mut value: Value| {
+        // The values of a push's headers are secret.
+        value.as_object_mut().map(|push| push.remove("headers"));
+        value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    };
     let difference = |((pointer, wanted), (_, actual)): ((&str, Value), (&str, Value))| Difference {
         pointer: pointer.to_owned(),
         wanted: text(wanted),

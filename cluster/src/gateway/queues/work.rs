@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_machines::queues::calls::{AcquireRequest, Call, QueueCall, Reply, Settlement, SourceRef, WorkReply};
+use tidegate_machines::queues::calls::{AcquireRequest, Call, QueueCall, Reply, Settlement, WorkReply};
 use tidegate_model::error::{Error, QueueError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::queue::QueueDefinition;
-use tidegate_model::queues::{AckType, Delivery, End, Outcome, Receipt, shortened};
+use tidegate_model::queues::{AckType, Attempt, Delivery, End, Outcome, Receipt, shortened};
 use tidegate_types::{GroupId, PartitionIndex, ProducerEpoch, TopicId};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -53,9 +53,8 @@ pub struct ReceiveRequest {
     pub lease_ms: Option<u32>,
     /// The time to wait for a record.
     pub max_wait: Duration,
-    /// Whether a record whose earlier delivery failed is delivered on its own, so that a poison message cannot fail
-    /// others.
-    pub isolates_failures: bool,
+    /// If set, only first attempts or only retries are delivered.
+    pub only: Option<Attempt>,
     /// If set, only records from these partitions are delivered, plus redelivered dead letters. The topic ids are
     /// values of [`Topic::id`](crate::Topic::id).
     pub partitions: Option<BTreeSet<(TopicId, PartitionIndex)>>,
@@ -74,7 +73,7 @@ impl ReceiveRequest {
             per_key: 1,
             lease_ms: None,
             max_wait: Duration::ZERO,
-            isolates_failures: false,
+            only: None,
             partitions: None,
             memory: None,
         }
@@ -289,7 +288,7 @@ impl Gateway {
             max_records: request.max_records,
             per_key: request.per_key,
             lease_ms: request.lease_ms.unwrap_or(queue.settings.lease_ms),
-            isolates_failures: request.isolates_failures,
+            only: request.only,
             partitions: request.partitions.clone(),
             wait: Duration::ZERO,
         })
@@ -335,6 +334,7 @@ impl Gateway {
 
         let receipts = Receipts { secret: self.secret()?, queue: queue.id };
         let mut reader = Reader::new(self, &queue, &work_reply.sources);
+        let mut filter = None;
         let mut settlements = Vec::new();
         let mut rest = work_reply.grant.as_slice();
         let mut failure = None;
@@ -342,9 +342,7 @@ impl Gateway {
             let Delivery { receipt, .. } = delivery;
             match reader.get(receipt.address).await {
                 Ok(Ok(record)) => {
-                    if let Some(reason) =
-                        self.why_foreign(&record, work_reply.sources.get(&receipt.address.source)).await?
-                    {
+                    if let Some(reason) = self.why_foreign(&record, &mut filter).await? {
                         let error = Some(shortened(reason));
                         settlements.push(Settlement { error, ..ack_of(receipt, AckType::Reject) });
                         rest = later;
@@ -386,20 +384,27 @@ impl Gateway {
     }
 
     /// Checks a record against the read filter in the caller's token, and returns the reason if the caller may not read
-    /// the record. The check is needed for redelivered dead letters, which bypass the queue's own filter.
+    /// the record. The queue's own filter is not enough, because redriven dead letters bypass it, and because the queue
+    /// may have read the record before its filter was changed. `compiled` keeps the filter for the next record.
     async fn why_foreign(
         &self,
         record: &QueueRecord,
-        source: Option<&SourceRef>,
+        compiled: &mut Option<Arc<Expression>>,
     ) -> Result<Option<&'static str>, Error> {
-        let is_redriven = source.is_some_and(|source| source.has_dead_letters);
-        let Some(filter) = is_redriven.then(|| self.read_filter()).flatten() else { return Ok(None) };
+        let Some(source) = self.read_filter() else { return Ok(None) };
 
         let QueueRecord { partition: at, record, .. } = record.clone();
-        let matches = move || Expression::compile(&filter).map(|filter| filter.evaluate(at.partition, &record.get()));
-        Ok(match Box::pin(self.compute(Work::Heavy, matches)).await? {
-            Ok(Ok(Some(true))) => None,
-            Ok(Err(_)) => Some("the filter of the worker's token is too expensive to evaluate for this record"),
+        let known = compiled.take();
+        let evaluate = move || {
+            let filter = known.or_else(|| Expression::compile(&source).ok().map(Arc::new));
+            (filter.as_ref().map(|filter| filter.evaluate(at.partition, &record.get())), filter)
+        };
+        let (result, filter) = Box::pin(self.compute(Work::Heavy, evaluate)).await?;
+        *compiled = filter;
+
+        Ok(match result {
+            Some(Ok(Some(true))) => None,
+            Some(Err(_)) => Some("the filter of the worker's token is too expensive to evaluate for this record"),
             _ => Some("the filter of the worker's token does not match this record"),
         })
     }

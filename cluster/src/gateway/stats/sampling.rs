@@ -1,12 +1,12 @@
-//! Periodically samples throughput and consumer lag. Each node samples all groups, but fetches a coordinator's offsets
-//! only if the coordinator's log has changed.
+//! Periodically samples throughput, consumer lag and the backlog of queues. Each node samples all groups, but fetches a
+//! coordinator's offsets only if the coordinator's log has changed.
 //!
 //! All nodes read their counters at the same wall-clock times, and exchange the values a second later.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use tidegate_machines::groups::OffsetsByTopic;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::NodeState;
@@ -52,8 +52,8 @@ impl Gateway {
 
                 known = self.ask_coordinators(known).await;
                 let reading = self.read_groups(&known).await;
-                let nodes = self.ask_nodes().await;
-                self.broker.rates().add(Reading { nodes, ..reading });
+                let (nodes, queues) = join(self.ask_nodes(), self.read_queues()).await;
+                self.broker.rates().add(Reading { nodes, queues, ..reading });
                 sleep(until_next_reading(self.now())).await;
             }
         };
@@ -124,7 +124,7 @@ impl Gateway {
         join_all(calls.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    /// Builds a statistics sample with the groups' offsets and lag. The nodes' traffic counters are left empty.
+    /// Builds a statistics sample with the groups' offsets and lag. The nodes' and queues' counts are left empty.
     async fn read_groups(&self, known: &HashMap<PartitionRef, CoordinatorSample>) -> Reading {
         let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
         let names: BTreeSet<_> = offsets().flat_map(OffsetsByTopic::topics).collect();
@@ -151,12 +151,16 @@ impl Gateway {
             }
         }
 
+        let image = self.metadata().image;
+        let internal_topics = image.topics.values().filter(|topic| topic.name.is_internal());
         Reading {
             at: self.broker.fetch_context().clock.moment(),
             nodes: BTreeMap::new(),
             groups,
             has_all_groups: offsets().count() == known.len(),
             readers: readers.into(),
+            queues: BTreeMap::new(),
+            internal_topics: internal_topics.map(|topic| topic.id).collect(),
         }
     }
 }

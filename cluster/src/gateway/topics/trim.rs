@@ -43,6 +43,8 @@ impl Gateway {
                           cleanup.policy";
             return Err(violation("/before_offset", "compacted-topic", detail));
         }
+        Box::pin(self.report_gaps(&of, before)).await;
+
         // A trim is idempotent, so it can be retried across a leader change.
         let Some(partition) = partition.filter(|_| self.broker.leaders().is_alone()) else {
             return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, true).await;

@@ -14,6 +14,7 @@ mod health;
 mod leader_epochs;
 mod membership;
 mod moves;
+mod queues;
 mod rare_branches;
 mod regressions;
 mod replication;
@@ -32,6 +33,7 @@ const ALL: &[&[Workload]] = &[
     stale_voters::ALL,
     membership::ALL,
     moves::ALL,
+    queues::ALL,
     tombstones::ALL,
     leader_epochs::ALL,
     rare_branches::damaged_files::ALL,

@@ -19,11 +19,13 @@ const WAYS: [(&str, Reply); 3] =
     [("bad-gateway", Some((502, &[]))), ("unavailable", Some((503, &[]))), ("silent", None)];
 /// The queue whose endpoint takes no connection.
 const CLOSED: &str = "closed";
+/// A queue reports a stall when all its requests have failed for this long.
+const STALL_DELAY: Duration = Duration::from_secs(60);
 
-/// The endpoints return `duration` after all breakers have opened. Returns a line for each.
+/// The endpoints return `duration` after each has failed a request. Returns a line for each.
 ///
 /// # Errors
-/// A queue has a dead letter, or does not deliver all records afterwards.
+/// A queue has a dead letter, reports no stall during a long outage, or does not deliver all records afterwards.
 pub fn run(duration: Duration) -> anyhow::Result<String> {
     let mut nodes = Nodes::new(1)?;
     nodes.set_all("push.allowed.networks", "127.0.0.0/8").start_all()?;
@@ -45,12 +47,18 @@ pub fn run(duration: Duration) -> anyhow::Result<String> {
     let port = ReservedPort::new()?;
     create(CLOSED, port.url())?;
 
-    for queue in WAYS.map(|(queue, _)| queue).into_iter().chain([CLOSED]) {
-        let is_open =
-            |it: &Value| it["status"]["push"]["breaker_open"] == true && it["status"]["stalls"][0]["cause"] == "push";
-        nodes.shows(1, &format!("/v1/queues/{queue}"), is_open)?;
-    }
+    let until_all_show = |is_meant: fn(&Value) -> bool| {
+        let mut queues = WAYS.map(|(queue, _)| queue).into_iter().chain([CLOSED]);
+        queues.try_for_each(|queue| {
+            nodes.shows(1, &format!("/v1/queues/{queue}"), |it| is_meant(&it["status"])).map(drop)
+        })
+    };
+    until_all_show(|status| status["push"]["attempts"][0].is_object())?;
     std::thread::sleep(duration);
+    if duration >= STALL_DELAY {
+        until_all_show(|status| status["push"]["breaker_open"] == true && status["stalls"][0]["cause"] == "push")?;
+    }
+
     is_up.store(true, Ordering::Relaxed);
     endpoints.push((CLOSED, Endpoint::start_at(port.address(), |_| DONE)?));
 

@@ -4,7 +4,7 @@ pub(crate) mod console;
 pub(crate) mod docs;
 mod limits;
 mod metrics;
-mod stats;
+pub(super) mod stats;
 
 use tidegate_api::state::ApiState;
 use utoipa_axum::router::OpenApiRouter;

@@ -98,7 +98,7 @@ struct GroupStatsQuery {
 /// Get cluster statistics
 ///
 /// Returns each node's partition counts and disk usage, the throughput of the last hour, and the latest changes to the
-/// cluster. Throughput is summed over all nodes.
+/// cluster. Throughput is summed over all nodes, and does not include internal topics.
 #[utoipa::path(
     get, path = "/v1/stats/cluster", operation_id = "getClusterStats", tag = "stats",
     responses((status = 200, description = "The numbers", body = ClusterStats))
@@ -406,7 +406,7 @@ struct ClusterStats {
     partition_count: usize,
     /// The nodes, ordered by id.
     nodes: Vec<NodeStats>,
-    /// The total throughput of all topics.
+    /// The total throughput of all topics except internal ones.
     traffic: TrafficHistory,
     /// The last 100 changes to nodes, topics and configs that the responding node has seen since it started, newest
     /// first.
@@ -461,7 +461,7 @@ struct NodeStats {
     disk_total_bytes: Option<u64>,
 }
 
-fn interval_ms() -> u32 {
+pub(in crate::routes) fn interval_ms() -> u32 {
     u32::try_from(SAMPLE_INTERVAL.as_millis()).unwrap_or(u32::MAX)
 }
 

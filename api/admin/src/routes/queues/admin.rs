@@ -16,7 +16,8 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::json::{PushResult, QueueDetail, QueueSettingsRequest};
+use super::json::{QueueDetail, QueueSettingsRequest};
+use super::push_json::PushResult;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
@@ -166,8 +167,9 @@ async fn delete_push(state: ApiState, path: QueuePath, _: Query<NoParameters>) -
 
 /// Rotate the signing secret
 ///
-/// Generates a new secret for signing the queue's webhook requests. For 24 hours, each request is signed with both the
-/// new and the previous secret.
+/// Generates a new secret for signing the queue's webhook requests. Each replaced secret also signs the requests for
+/// another 24 hours. At most 16 secrets can be valid at a time. To import a secret instead, set `signing_secret` in
+/// `alterQueue`.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/push/secret", operation_id = "rotatePushSecret", tag = "queues", params(QueuePath),
     responses((status = 200, description = "The new secret", body = SigningSecret))

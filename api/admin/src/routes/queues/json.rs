@@ -2,19 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 use tidegate_api::error::ApiError;
-use tidegate_api::push::origin_of;
-use tidegate_cluster::PushAttempt;
+use tidegate_api::push::read_secret;
 use tidegate_cluster::{Gateway, PeekedRecord, Principal, QueueChange, QueueDescription, QueueStart, QueueStats};
-use tidegate_model::queues::{End, OnExpiry, Order, Push, PushFormat, QueueDefinition, QueueSettings};
+use tidegate_model::queues::{End, OnExpiry, Order, QueueDefinition, QueueSettings};
 use tidegate_model::security::{Operation, Resource};
-use tidegate_types::{Timestamp, TopicName};
+use tidegate_types::TopicName;
 use utoipa::ToSchema;
+
+use super::push_json::{PushRequest, QueuePush, QueuePushStatus};
+use super::topic_name::read_topic;
 
 /// How many bytes of a key are shown when a queue is described.
 const KEY_BYTES_SHOWN: usize = 256;
 
 /// The settings of a queue. A new queue requires `topics`. In an update, omitted fields keep their values.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["flights"], "order": "key"}))]
 pub(super) struct QueueSettingsRequest {
     /// The topics that the queue reads. If a topic is removed from the list, the queue skips any records from that
@@ -27,8 +29,8 @@ pub(super) struct QueueSettingsRequest {
     /// An alternative to `from`: start at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     from_timestamp: Option<i64>,
-    /// Deliver only records for which this CEL expression is true, such as `value.total > 100`. Cannot be changed
-    /// later.
+    /// Deliver only records for which this CEL expression is true, such as `value.total > 100`. A change applies to
+    /// the records that the queue has not read yet. An empty string removes the filter.
     #[schema(nullable = false, max_length = 2000)]
     filter: Option<String>,
     /// The delivery order: `none`, `key` (records with the same key are delivered in order) or `priority` (highest
@@ -56,6 +58,10 @@ pub(super) struct QueueSettingsRequest {
     paused: Option<bool>,
     #[schema(value_type = PushRequest, required = false)]
     push: Option<PushRequest>,
+    /// An existing secret with which to sign pushes, instead of a generated one: `whsec_` followed by 24 to 64 bytes in
+    /// base64. A secret that it replaces also signs for another 24 hours. It is never returned.
+    #[schema(nullable = false, max_length = 100)]
+    signing_secret: Option<String>,
     /// The user whose permissions the queue uses to write dead letters and to send records to its webhook, such as
     /// `User:shop`. Naming a user other than the caller requires `alter` on the cluster. This field is ignored when a
     /// create request checks whether an existing queue has the same settings.
@@ -84,36 +90,6 @@ struct BackoffRequest {
     /// The maximum delay, in ms.
     #[schema(value_type = Option<u64>, nullable = false, minimum = 0, maximum = 2_592_000_000_i64, default = 900_000)]
     max_ms: Option<u32>,
-}
-
-/// An endpoint to which the queue pushes its records, signed according to Standard Webhooks. An update replaces the
-/// whole object. Setting it requires `alter_configs` on the queue.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"url": "https://example.com/hooks/orders"}))]
-struct PushRequest {
-    /// An `https` URL with a public address, or any URL whose address is in the cluster's `push.allowed.networks`.
-    #[schema(max_length = 2048)]
-    url: String,
-    /// Maximum number of concurrent requests to the push endpoint.
-    #[schema(nullable = false, minimum = 1, maximum = 256, default = 16)]
-    concurrency: Option<u32>,
-    /// Maximum number of records in one push request.
-    #[schema(nullable = false, minimum = 1, maximum = 1_000, default = 1)]
-    max_records: Option<u32>,
-    /// The timeout for one push request, in ms.
-    #[schema(nullable = false, minimum = 100, maximum = 900_000, default = 30_000)]
-    timeout_ms: Option<u32>,
-    /// The request body: `json` sends the records as JSON, and `raw` sends one record's value unchanged.
-    #[schema(value_type = Option<String>, nullable = false, default = "json", pattern = "^(json|raw)$")]
-    format: Option<PushFormat>,
-}
-
-/// Parses a topic name. `pointer` is the JSON pointer of the request field, for the error.
-///
-/// # Errors
-/// 422 `validation-failed`.
-pub(super) fn read_topic(pointer: &str, name: &str) -> Result<TopicName, ApiError> {
-    TopicName::new(name).map_err(|error| ApiError::invalid(pointer, "topic-name", error.to_string()))
 }
 
 fn read_user(text: &str) -> Result<Principal, ApiError> {
@@ -166,13 +142,11 @@ impl QueueSettingsRequest {
             }
             most => most.map(|most| Some(most.cast_unsigned())),
         };
-        let push = self.push.map(|push| Push {
-            url: push.url,
-            concurrency: push.concurrency.unwrap_or(16),
-            max_records: push.max_records.unwrap_or(1),
-            timeout_ms: push.timeout_ms.unwrap_or(30_000),
-            format: push.format.unwrap_or(PushFormat::Json),
-        });
+        let invalid_secret = || {
+            let detail = "the secret must be whsec_ followed by 24 to 64 bytes in base64";
+            ApiError::invalid("/signing_secret", "invalid-secret", detail)
+        };
+        let signing_key = self.signing_secret.map(|text| read_secret(&text).ok_or_else(invalid_secret)).transpose()?;
 
         let backoff = self.backoff.unwrap_or_default();
         Ok(QueueChange {
@@ -188,7 +162,9 @@ impl QueueSettingsRequest {
             on_expiry: self.on_expiry,
             is_paused: self.paused,
             dead_letter_topic,
-            push: push.map(Some),
+            keeps_headers: self.push.as_ref().is_some_and(PushRequest::keeps_headers),
+            push: self.push.map(PushRequest::into_push).transpose()?.map(Some),
+            signing_key,
             runs_as: self.runs_as.as_deref().map(read_user).transpose()?,
         })
     }
@@ -265,30 +241,12 @@ struct QueueBackoff {
     max_ms: u64,
 }
 
-/// The webhook endpoint to which a queue pushes its records.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"url": "https://example.com/hooks/orders", "concurrency": 16, "max_records": 1, "timeout_ms": 30000, "format": "json"}))]
-struct QueuePush {
-    /// The URL of the webhook endpoint. The path can contain a secret, so it is replaced with `…` unless the caller has
-    /// `describe_configs` on the queue.
-    url: String,
-    /// Maximum number of concurrent requests to the push endpoint.
-    concurrency: u32,
-    /// Maximum number of records in one push request.
-    max_records: u32,
-    /// The timeout for one push request, in ms.
-    timeout_ms: u32,
-    /// The body of a push request: `json` sends the records as JSON, and `raw` sends one record's value unchanged.
-    #[schema(value_type = String)]
-    format: PushFormat,
-}
-
 /// A queue's statistics. The response to a change of the queue omits them. A list of queues omits them for each queue
 /// whose coordinator did not respond.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "unread": 0, "ready": 12, "blocked": 40, "delayed": 2, "leased": 8, "dead_lettering": 0, "dead": 1,
-    "totals": {"acknowledged": 5120, "dead": 1, "expired": 0, "compacted": 0, "lost": 0, "skipped": 0},
+    "totals": {"acknowledged": 5120, "dead": 1, "expired": 0, "compacted": 0, "lost": 0, "skipped": 0, "cancelled": 0},
     "oldest_ready_seconds": 1.5, "waiting_workers": 0, "share_consumers": 0, "stalls": []
 }))]
 struct QueueStatus {
@@ -341,7 +299,7 @@ struct QueueStatus {
 
 /// The number of records that the queue has finished since it was created, by outcome.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"acknowledged": 5120, "dead": 1, "expired": 0, "compacted": 0, "lost": 0, "skipped": 0}))]
+#[schema(example = json!({"acknowledged": 5120, "dead": 1, "expired": 0, "compacted": 0, "lost": 0, "skipped": 0, "cancelled": 0}))]
 struct QueueTotals {
     /// Records that a worker acknowledged.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
@@ -362,6 +320,9 @@ struct QueueTotals {
     /// Records that were still awaiting delivery or acknowledgement when a seek moved the queue.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     skipped: u64,
+    /// Records that were cancelled.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    cancelled: u64,
 }
 
 /// A problem that keeps a queue from reading, pushing or dead-lettering records.
@@ -399,61 +360,12 @@ struct QueueKey {
     error: Option<String>,
 }
 
-/// The status of a queue's webhook deliveries, which only `getQueue` returns. The status is reset when the queue is
-/// changed or its coordinator moves.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"breaker_open": false, "window": 16, "attempts": []}))]
-struct QueuePushStatus {
-    /// Whether the circuit breaker is open: the webhook endpoint is considered down and receives only occasional trial
-    /// requests.
-    breaker_open: bool,
-    /// The current limit on concurrent requests to the push endpoint.
-    window: u32,
-    /// The results of the last 100 push requests, newest first.
-    attempts: Vec<PushResult>,
-}
-
-/// The result of one request to a queue's push (webhook) endpoint.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"time": 1_763_709_600_000_i64, "id": "5c1e0b7a9d3f2e41-3-1042", "records": 1, "duration_ms": 12, "status": 204}))]
-pub(super) struct PushResult {
-    /// When the request started, in ms since 1970-01-01 UTC.
-    #[schema(value_type = i64, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
-    time: Timestamp,
-    /// The request's `webhook-id` header.
-    id: String,
-    /// The number of records in the request.
-    #[schema(maximum = 1_000)]
-    records: usize,
-    /// How long the request took, in ms.
-    #[schema(maximum = 9_007_199_254_740_991_i64)]
-    duration_ms: u64,
-    /// The HTTP status of the response.
-    #[schema(nullable = false)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<u16>,
-    /// The error, if the push endpoint did not respond.
-    #[schema(nullable = false)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-}
-
-impl From<PushAttempt> for PushResult {
-    fn from(PushAttempt { time, id, records, duration_ms, status, error }: PushAttempt) -> Self {
-        Self { time, id, records, duration_ms, status, error }
-    }
-}
-
 impl QueueDetail {
     /// Describes a queue. Topics that `caller` may not see are left out. Without permission to describe the queue's
     /// configs, the push URL's path and the user that the queue runs as are hidden too.
     pub(super) fn new(caller: &Gateway, queue: &QueueDefinition, stats: Option<QueueStats>) -> Self {
         let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push } = queue.settings.clone();
         let sees_configs = caller.may(Operation::DescribeConfigs, Resource::group(queue.name.as_str()));
-        let push = push.map(|Push { url, concurrency, max_records, timeout_ms, format }| {
-            let url = if sees_configs { url } else { format!("{}/…", origin_of(&url)) };
-            QueuePush { url, concurrency, max_records, timeout_ms, format }
-        });
         let backoff = rules.backoff;
         Self {
             name: queue.name.to_string(),
@@ -470,7 +382,7 @@ impl QueueDetail {
             on_expiry: rules.on_expiry,
             dead_letter_topic: dead_letter_topic.map(String::from).unwrap_or_default(),
             paused: rules.is_paused,
-            push,
+            push: push.map(|push| QueuePush::new(push, sees_configs)),
             signing_secret: None,
             created_at: queue.created_at.millis(),
             runs_as: queue.runs_as.as_ref().filter(|_| sees_configs).map(|it| it.credential.principal.to_string()),
@@ -480,12 +392,8 @@ impl QueueDetail {
     }
 
     pub(super) fn described(caller: &Gateway, description: QueueDescription) -> Self {
-        let QueueDescription { queue, stats, longest_keys, push, .. } = description;
-        let push = push.map(|push| QueuePushStatus {
-            breaker_open: push.is_breaker_open,
-            window: push.window,
-            attempts: push.attempts.into_iter().map(PushResult::from).collect(),
-        });
+        let QueueDescription { queue, stats, longest_keys, push, pushes_failing_since, .. } = description;
+        let push = push.map(|status| QueuePushStatus::new(status, pushes_failing_since));
         let longest_keys =
             Some(longest_keys.into_iter().map(|(first, records)| QueueKey::of(first, records)).collect());
         Self { status: Some(QueueStatus { longest_keys, push, ..stats.into() }), ..Self::new(caller, &queue, None) }
@@ -511,6 +419,7 @@ impl From<QueueStats> for QueueStatus {
                 compacted: total(End::Compacted),
                 lost: total(End::Lost),
                 skipped: total(End::Skipped),
+                cancelled: total(End::Cancelled),
             },
             oldest_ready_seconds: oldest_ready.map(|age| age.as_secs_f64()),
             waiting_workers,

@@ -11,14 +11,15 @@ use tidegate_api::response::json::JsonBody;
 use tidegate_api::routes::work::json_response;
 use tidegate_api::schemas::work::QueuedRecord;
 use tidegate_api::state::ApiState;
-use tidegate_cluster::{DeadLetters, Gateway, PeekedRecord, QueuePosition, QueueRecord, SeekTarget};
+use tidegate_cluster::{DeadLetterQuery, DeadLetters, Gateway, PeekedRecord, QueuePosition, QueueRecord, SeekTarget};
 use tidegate_model::queues::{DeadLetterChoice, RecordState};
 use tidegate_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::json::{StartName, read_start, read_topic};
+use super::json::{StartName, read_start};
+use super::topic_name::read_topic;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
@@ -55,6 +56,13 @@ struct PeekQuery {
     /// With `state=dead`: the offset in the dead-letter topic at which to start.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     offset: Option<u64>,
+    /// With `state=dead`: list the dead letters from the newest to the oldest.
+    #[param(nullable = false, default = false)]
+    newest_first: Option<bool>,
+    /// With `state=dead`: return only dead letters whose key, value or a header value contains this text. The reason,
+    /// the error and the job's id are header values. One request examines at most 10,000 dead letters.
+    #[param(nullable = false)]
+    search: Option<String>,
     /// Maximum number of records. A response also ends after 4 MiB.
     #[param(nullable = false, minimum = 1, maximum = 1_000, default = 100)]
     max_records: Option<usize>,
@@ -70,6 +78,9 @@ struct PeekQuery {
 struct PeekedRecords {
     /// The records.
     records: Vec<QueuedRecord>,
+    /// With `state=dead`: the `offset` for the next page. Absent on the last page.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    next_offset: Option<u64>,
 }
 
 /// The delivery state that a peek response shows next to a record that is still in the queue.
@@ -92,6 +103,7 @@ struct DeadFields<'r> {
     id: &'r str,
     state: &'static str,
     dead_letter_offset: Offset,
+    dead_at: Option<Timestamp>,
 }
 
 /// Selects dead letters by their offsets in the dead-letter topic. An empty or missing body selects all of them.
@@ -218,19 +230,27 @@ async fn peek_queue(state: ApiState, path: QueuePath, Query(query): Query<PeekQu
     let gateway = state.gateway()?;
     let most = query.max_records.unwrap_or(100);
     let format = ValueFormat { shape: query.encoding.unwrap_or_default(), json_depth: state.limits().json_depth };
-    let wanted = match (query.state, &query.key, query.offset) {
-        (Some(StateName::Dead), None, from) => {
-            let peeked = gateway.peek_dead_letters(&path.queue, from.unwrap_or(0), most).await?;
-            let letters = peeked
-                .records
-                .iter()
-                .map(|it| (&it.record, DeadFields { id: &it.record.id, state: "dead", dead_letter_offset: it.offset }));
-            return respond(gateway, &Vec::from_iter(letters), format);
+    let for_dead_letters = [
+        ("offset", query.offset.is_some()),
+        ("newest_first", query.newest_first.is_some()),
+        ("search", query.search.is_some()),
+    ];
+    let wanted = match (query.state, &query.key, for_dead_letters.into_iter().find(|(_, is_given)| *is_given)) {
+        (Some(StateName::Dead), None, _) => {
+            let is_newest_first = query.newest_first.unwrap_or(false);
+            let query =
+                DeadLetterQuery { offset: query.offset, is_newest_first, search: query.search, max_records: most };
+            let page = gateway.peek_dead_letters(&path.queue, &query).await?;
+            let letters = page.letters.records.iter().map(|it| {
+                let QueueRecord { id, dead_at, .. } = &it.record;
+                (&it.record, DeadFields { id, state: "dead", dead_letter_offset: it.offset, dead_at: *dead_at })
+            });
+            return respond(gateway, &Vec::from_iter(letters), format, page.next_offset);
         }
         (Some(StateName::Dead), ..) => {
             return Err(ApiError::malformed_parameter("key", "it cannot be used with state=dead"));
         }
-        (.., Some(_)) => return Err(ApiError::malformed_parameter("offset", "it needs state=dead")),
+        (.., Some((name, _))) => return Err(ApiError::malformed_parameter(name, "it needs state=dead")),
         (Some(StateName::Ready), ..) => Some(RecordState::Ready),
         (Some(StateName::Blocked), ..) => Some(RecordState::Blocked),
         (Some(StateName::Delayed), ..) => Some(RecordState::Delayed),
@@ -248,16 +268,19 @@ async fn peek_queue(state: ApiState, path: QueuePath, Query(query): Query<PeekQu
             OpenFields { id: &record.id, state: open.state, failures: open.failures, error, worker, due_at: open.due },
         )
     });
-    respond(gateway, &Vec::from_iter(records), format)
+    respond(gateway, &Vec::from_iter(records), format, None)
 }
 
 fn respond(
     caller: &Gateway,
     records: &[(&QueueRecord, impl Serialize)],
     format: ValueFormat,
+    next_offset: Option<Offset>,
 ) -> Result<Response, ApiError> {
+    let next_offset = next_offset.map(|offset| format!(r#""next_offset":{offset},"#)).unwrap_or_default();
+    let head = format!(r#"{{{next_offset}"records":["#);
     let all = records.iter().map(|(record, _)| *record);
-    let mut writer = JobWriter::new(br#"{"records":["#, all, format, caller.response_memory())?;
+    let mut writer = JobWriter::new(head.as_bytes(), all, format, caller.response_memory())?;
     records.iter().try_for_each(|(record, fields)| writer.push(record, fields))?;
     Ok(json_response(writer.finish(b"}")))
 }

@@ -14,7 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::json::read_topic;
+use super::topic_name::read_topic;
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(export_queue, import_queue))
@@ -34,7 +34,7 @@ struct ExportQuery {
 
 /// One part of a snapshot of a queue's delivery state. A large snapshot is exported in several requests, one per part.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"snapshot_id": 7, "part_count": 1, "sources": [], "data": "AA=="}))]
+#[schema(example = json!({"snapshot_id": 7, "part_count": 1, "sources": [], "data": "AQ=="}))]
 struct QueueSnapshotPart {
     /// Identifies the snapshot in the requests for its other parts.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
@@ -72,7 +72,7 @@ struct QueueSnapshotSource {
 /// A request that uploads one part of an exported queue snapshot, to restore the queue's state in the listed
 /// partitions.
 #[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"import_id": 7, "part": 0, "sources": [], "data": "AA=="}))]
+#[schema(example = json!({"import_id": 7, "part": 0, "sources": [], "data": "AQ=="}))]
 struct ImportQueue {
     /// Identifies the import. Choose a random number, and send it with every part of the snapshot.
     #[schema(maximum = 9_007_199_254_740_991_i64)]

@@ -322,7 +322,7 @@ impl MetadataState {
             self.check_growth_of_queues(&topic, added.len())?;
             topic.partitions.extend(self.new_partitions(added, &topic)?);
             if let Some(now) = added_at {
-                topic.growth.note(partition_count, now, topic.config.key_window_ms);
+                topic.growth.note(partition_count, now);
             }
         }
         self.put_topic(Arc::new(topic));

@@ -63,7 +63,7 @@ fn a_limit_stalls_the_queue_and_drops_nothing() {
     for (limits, stall, leased, scans) in [
         (QueueLimits { waiting_bytes: 100, ..usual }, Limit::WaitingBytes, 4, false),
         (QueueLimits { leased: 2, ..usual }, Limit::Leased, 2, true),
-        (QueueLimits { in_flight: 3, ..usual }, Limit::InFlight, 3, false),
+        (QueueLimits { in_flight: 3, waiting_bytes: 499, ..usual }, Limit::InFlight, 3, false),
     ] {
         let mut queue = queue_with(QueueRules::default(), limits);
         feed(&mut queue, (0..9).map(|at| record(at, 0)));
@@ -172,7 +172,8 @@ fn a_full_queue_gives_a_due_record_first() {
 
 #[test]
 fn stuck_keys_leave_room_for_others() {
-    let mut queue = queue_with(ordered(Order::Key), QueueLimits { in_flight: 20, ..QueueLimits::default() });
+    let mut queue =
+        queue_with(ordered(Order::Key), QueueLimits { in_flight: 20, waiting_bytes: 2_400, ..QueueLimits::default() });
     feed(&mut queue, (0..50).map(|at| record(at, 1 + at / 10)));
 
     for _ in 0..5 {
@@ -260,4 +261,37 @@ fn an_import_stops_at_twice_the_memory_of_a_queue() {
     let mut import = |part: &str| restored.import(snapshot::SnapshotPart::decode(part).unwrap(), &targets);
     assert!(import(&parts[0]).is_ok());
     assert!(import(&parts[1]).is_err());
+}
+
+#[test]
+fn failed_records_use_the_memory_that_the_backlog_leaves_free() {
+    let limits = QueueLimits { in_flight: 2, waiting_bytes: 5_000, ..QueueLimits::default() };
+    let mut queue = queue_with(QueueRules::default(), limits);
+    feed(&mut queue, (0..20).map(|at| record(at, 0)));
+    for delivery in receive(&mut queue, 20) {
+        queue.settle(delivery.receipt, AckType::Nack { delay_ms: None }, None);
+    }
+    assert_eq!((queue.state().counts().delayed, queue.has_room()), (11, false));
+    assert!(queue.state().memory() <= 6_000);
+}
+
+#[test]
+fn postponed_records_take_turns() {
+    let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
+    feed(&mut queue, (0..4).map(|at| record(at, 0)));
+    let mut postpone_next = |only| {
+        let receipt = queue.receive(Receive { only: Some(only), ..request(1) }, |_| true)[0].receipt;
+        queue.settle(receipt, AckType::Postpone { delay_ms: 0 }, None);
+        receipt.address.offset.get()
+    };
+    assert_eq!([Attempt::First; 3].map(&mut postpone_next), [0, 1, 2]);
+    assert_eq!([Attempt::Retry; 5].map(&mut postpone_next), [0, 1, 2, 0, 1]);
+}
+
+#[test]
+fn gaps_are_not_lost() {
+    let mut queue = queue_with(QueueRules::default(), QueueLimits::default());
+    queue.skip_gaps(FIRST, &[offset(0)..offset(2), offset(5)..offset(6)]);
+    queue.trim(&[(FIRST, offset(7))].into()).unwrap();
+    assert_eq!(queue.state().totals(), &Totals::from([(End::Lost, 4)]));
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::queues::backlog::{Backlog, BacklogEntry};
-use crate::queues::event::Event;
+use crate::queues::event::{Event, RetryRules};
 use crate::queues::terms::{FifoId, InFlight, Lease, Mark, NEVER, Stage, Timer};
 
 /// Each variant of each stored type.
@@ -22,7 +22,7 @@ fn one_of_each() -> Vec<Event> {
         InFlight { lease: Some(8), failures: 2, timeouts: 1, error: Some("e".into()), ..InFlight::new(7, fifo, at) };
 
     let reasons = [DeadReason::Failures, DeadReason::Rejected, DeadReason::Expired, DeadReason::InvalidHeader];
-    let stages = [Stage::Ready, Stage::Leased { length_ms: 9 }, Stage::Delayed { due: at }];
+    let stages = [Stage::Ready, Stage::Leased { length_ms: 9 }, Stage::Delayed { due: at, is_backoff: true }];
     let stages = stages.into_iter().chain(reasons.map(|reason| Stage::DeadLettering { reason }));
     let ends = [End::Acknowledged, End::Dead, End::Expired, End::Compacted, End::Lost, End::Skipped];
 
@@ -40,7 +40,7 @@ fn one_of_each() -> Vec<Event> {
         Event::Added { address, in_flight },
         Event::Granted { number: 8, lease: Lease { holder: "w".into(), request: Some(10) } },
         Event::Leased { number: 8, length_ms: 9, records: vec![address] },
-        Event::Failed { address, is_timeout: true, error: None },
+        Event::Failed { address, at, is_timeout: true, error: None },
         Event::Finished { address, end: End::Dead },
         Event::Unreported { source, loss: Loss { offsets, numbers: 0..1 } },
         Event::Numbered { next_lease: 8, next_serial: 7 },
@@ -49,6 +49,15 @@ fn one_of_each() -> Vec<Event> {
     events.extend(ends.map(|end| Event::Counted { end, count: 2 }));
     events.push(Event::Moved { address, stage: Stage::DeadLettering { reason: DeadReason::FilterTooExpensive } });
     events.push(Event::Locked { address, producer_id: Some(11) });
+    events.extend([
+        Event::Postponed { address, at, error: None },
+        Event::RetryRulesChanged(RetryRules { backoff: Backoff::OF_PUSHES, max_deliveries: Some(3) }),
+        Event::BackoffsEnded(Stage::DeadLettering { reason: DeadReason::Operator }),
+        Event::Trimmed { source, start: address.offset },
+        Event::Partitioned { topic: source_id(3, true).topic, partitions: Some(2) },
+        Event::PushesFailing(Some(at)),
+        Event::Counted { end: End::Cancelled, count: 2 },
+    ]);
     events
 }
 
@@ -70,7 +79,7 @@ fn other_bytes_are_refused() {
     let bytes = Events(one_of_each()).encode();
     assert!((0..bytes.len()).all(|length| Events::decode(&bytes[..length]).err() == Some(InvalidEvent::Damaged)));
     assert_eq!(Events::decode(&[&bytes[..], &[0]].concat()).err(), Some(InvalidEvent::Damaged));
-    assert_eq!(Events::decode(&[1, 0]).err(), Some(InvalidEvent::Version(1)));
+    assert_eq!(Events::decode(&[2, 0]).err(), Some(InvalidEvent::Version(2)));
 }
 
 #[test]

@@ -7,152 +7,12 @@ use proptest::sample::{Index, select};
 use tidegate_types::test_volume;
 
 use super::model::{Model, Phase};
+use super::moves::{Move, NewRecord, any_move, any_rules};
 use super::*;
 
-const SOURCES: [SourceIndex; 3] = [FIRST, SourceIndex(1), DEAD_LETTERS];
-const SCAN_MAX: u64 = 8;
+pub(super) const SOURCES: [SourceIndex; 3] = [FIRST, SourceIndex(1), DEAD_LETTERS];
+pub(super) const SCAN_MAX: u64 = 8;
 const TIGHT: QueueLimits = QueueLimits { ready: 3, waiting_bytes: 2_000, leased: 5, in_flight: 8 };
-const ACK_TYPES: [AckType; 14] = [
-    AckType::Ack,
-    AckType::Ack,
-    AckType::Ack,
-    AckType::Nack { delay_ms: None },
-    AckType::Nack { delay_ms: Some(0) },
-    AckType::Nack { delay_ms: Some(700) },
-    AckType::Reject,
-    AckType::Extend { lease_ms: Some(100) },
-    AckType::Extend { lease_ms: Some(3_000) },
-    AckType::Release,
-    AckType::Extend { lease_ms: None },
-    AckType::Postpone { delay_ms: 300 },
-    AckType::Compacted,
-    AckType::Lost,
-];
-
-#[derive(Debug, Clone)]
-enum Move {
-    /// `None` is an offset without a record for the queue.
-    Produce {
-        source: SourceIndex,
-        record: Option<NewRecord>,
-    },
-    Scan {
-        source: SourceIndex,
-        most: u64,
-    },
-    Receive {
-        max_records: usize,
-        per_key: usize,
-        request: Option<u128>,
-        without: Option<SourceIndex>,
-    },
-    Settle {
-        back: usize,
-        ack_type: AckType,
-    },
-    Lock {
-        backs: Vec<usize>,
-        producer_id: i64,
-    },
-    Unlock {
-        producer_id: i64,
-        is_committed: bool,
-    },
-    Pass {
-        millis: u64,
-    },
-    JumpWall {
-        millis: i64,
-    },
-    DeadLetter,
-    Choose {
-        from: Index,
-        count: u64,
-        choice: DeadLetterChoice,
-    },
-    Trim {
-        source: SourceIndex,
-        to: Index,
-    },
-    Truncate {
-        source: SourceIndex,
-        to: Index,
-    },
-    Seek {
-        source: SourceIndex,
-        to: Index,
-    },
-    Pause(bool),
-    Checkpoint,
-    Failover,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct NewRecord {
-    key: u64,
-    level: u8,
-    delay_ms: Option<u64>,
-    ttl_ms: Option<u64>,
-    has_invalid_header: bool,
-}
-
-fn new_record() -> impl Strategy<Value = NewRecord> {
-    let time = || prop::option::weighted(0.2, 0..4_000_u64);
-    (0..4_u64, select(&[0, 4, 9]), time(), time(), prop::bool::weighted(0.03)).prop_map(
-        |(key, level, delay_ms, ttl_ms, has_invalid_header)| NewRecord {
-            key,
-            level,
-            delay_ms,
-            ttl_ms,
-            has_invalid_header,
-        },
-    )
-}
-
-fn any_move() -> impl Strategy<Value = Move> {
-    let source = || select(&SOURCES);
-    let topic = || select(&SOURCES[..2]);
-    let place = any::<Index>;
-    let choice = select(&[DeadLetterChoice::Redrive, DeadLetterChoice::Redrive, DeadLetterChoice::Discard]);
-    let receive = (1..6_usize, 1..4_usize, prop::option::of(0..3_u128), prop::option::weighted(0.1, source()));
-
-    prop_oneof![
-        60 => (topic(), prop::option::weighted(0.9, new_record()))
-            .prop_map(|(source, record)| Move::Produce { source, record }),
-        30 => (source(), 1..=SCAN_MAX).prop_map(|(source, most)| Move::Scan { source, most }),
-        40 => receive.prop_map(|(max_records, per_key, request, without)| {
-            Move::Receive { max_records, per_key, request, without }
-        }),
-        50 => (0..8_usize, select(&ACK_TYPES)).prop_map(|(back, ack_type)| Move::Settle { back, ack_type }),
-        15 => (prop::collection::vec(0..4_usize, 1..3), 0..2_i64)
-            .prop_map(|(backs, producer_id)| Move::Lock { backs, producer_id }),
-        8 => (0..2_i64, any::<bool>())
-            .prop_map(|(producer_id, is_committed)| Move::Unlock { producer_id, is_committed }),
-        20 => select(&[1, 99, 100, 400, 1_000]).prop_map(|millis| Move::Pass { millis }),
-        2 => (-3_000..3_000_i64).prop_map(|millis| Move::JumpWall { millis }),
-        8 => Just(Move::DeadLetter),
-        4 => (place(), 1..4_u64, choice).prop_map(|(from, count, choice)| Move::Choose { from, count, choice }),
-        1 => (source(), place()).prop_map(|(source, to)| Move::Trim { source, to }),
-        1 => (source(), place()).prop_map(|(source, to)| Move::Truncate { source, to }),
-        1 => (topic(), place()).prop_map(|(source, to)| Move::Seek { source, to }),
-        2 => prop::bool::weighted(0.2).prop_map(Move::Pause),
-        4 => Just(Move::Checkpoint),
-        6 => Just(Move::Failover),
-    ]
-}
-
-fn any_rules() -> impl Strategy<Value = QueueRules> {
-    let order = select(&[Order::None, Order::Key, Order::Key, Order::Priority]);
-    let on_expiry = select(&[OnExpiry::Count, OnExpiry::DeadLetter]);
-    let backoff = Backoff { first_ms: 100, factor: 2.0, max_ms: 300 };
-    (order, prop::option::of(1..5_u32), on_expiry).prop_map(move |(order, max_deliveries, on_expiry)| QueueRules {
-        order,
-        max_deliveries,
-        backoff,
-        on_expiry,
-        is_paused: false,
-    })
-}
 
 #[derive(Debug, Default)]
 struct Log {
@@ -213,8 +73,8 @@ impl World {
         match *next {
             Move::Produce { source, record } => self.produce(source, record),
             Move::Scan { source, most } => self.scan(source, most),
-            Move::Receive { max_records, per_key, request: key, without } => {
-                self.receive(Receive { per_key, request: key, ..request(max_records) }, without);
+            Move::Receive { max_records, per_key, request: key, without, only } => {
+                self.receive(Receive { per_key, request: key, only, ..request(max_records) }, without);
             }
             Move::Settle { back, ack_type } => {
                 if let Some(&receipt) = self.receipts.iter().nth_back(back) {
@@ -246,13 +106,14 @@ impl World {
             Move::Choose { from, count, choice } => self.choose(from, count, choice),
             Move::Trim { source, to } => self.trim(source, to),
             Move::Truncate { source, to } => self.truncate(source, to),
-            Move::Seek { source, to } => {
-                let log = &mut self.logs[source.place()];
-                let start = log.place(to);
-                log.unread = (start..log.end()).collect();
-                self.queue.seek(source, offset(start), log.next_epoch()).unwrap();
-                self.model.end_all(End::Skipped, |address, _| address.source == source);
+            Move::Seek { source, to } => self.seek(source, to),
+            Move::Job { source, at, action } => self.change_job(source, at, action),
+            Move::EndBackoffs(end) => {
+                let waiting = self.model.failed();
+                assert_eq!(self.queue.end_backoffs(end), waiting.len() as u64);
+                waiting.into_iter().for_each(|address| self.model.end_wait(address, end));
             }
+            Move::ChangeRetries { first_ms, max_deliveries } => self.change_retries(first_ms, max_deliveries),
             Move::Pause(is_paused) => {
                 self.model.rules.is_paused = is_paused;
                 self.queue.set_rules(self.model.rules);
@@ -267,6 +128,69 @@ impl World {
         }
         self.stored.push(self.queue.take_events().encode());
         self.compare();
+    }
+
+    fn seek(&mut self, source: SourceIndex, to: Index) {
+        let log = &mut self.logs[source.place()];
+        let start = log.place(to);
+        log.unread = (start..log.end()).collect();
+        self.queue.seek(source, offset(start), log.next_epoch()).unwrap();
+        self.model.end_all(End::Skipped, |address, _| address.source == source);
+    }
+
+    fn waiting_retries(&self) -> Vec<Address> {
+        let waiting = Vec::from_iter(self.queue.state().by_due_time.values().copied());
+        self.model.check_waiting(&waiting);
+        waiting
+    }
+
+    fn change_retries(&mut self, first_ms: u32, max_deliveries: Option<u32>) {
+        let waiting = self.waiting_retries();
+        let backoff = Backoff { first_ms, factor: 2.0, max_ms: 3 * first_ms };
+        let rules = QueueRules { backoff, max_deliveries, ..self.model.rules };
+        self.queue.set_rules(rules);
+        if std::mem::replace(&mut self.model.rules, rules) != rules {
+            self.model.failed().into_iter().for_each(|it| self.model.reschedule(it, waiting.contains(&it)));
+        }
+    }
+
+    fn change_job(&mut self, source: SourceIndex, at: Index, action: JobAction) {
+        let log = &mut self.logs[source.place()];
+        let at = log.place(at);
+        if log.entries.get(usize::try_from(at).unwrap()).is_none_or(Option::is_none) {
+            return;
+        }
+
+        let address = Address { source, offset: offset(at) };
+        let state = self.queue.state().job(address);
+        match &state {
+            JobState::Unread => assert!(log.unread.contains(&at)),
+            JobState::Open(_) => assert!(self.model.open.contains_key(&address)),
+            JobState::Dead => assert!(source == DEAD_LETTERS && !log.chosen.contains(&at)),
+            JobState::Finished => assert!(!log.unread.contains(&at) && !self.model.open.contains_key(&address)),
+        }
+
+        let result = self.queue.change_job(address, action);
+        match (action, state) {
+            (JobAction::Cancel, JobState::Open(_)) if self.model.is_locked(address) => {
+                return assert_eq!(result, Err(Refusal::InTransaction));
+            }
+            (JobAction::Cancel, JobState::Open(_)) => self.model.end(address, End::Cancelled),
+            (JobAction::Cancel, JobState::Unread) => self.model.count(End::Cancelled, log.unread.remove(&at).into()),
+            (_, JobState::Dead) => {
+                log.chosen.insert(at);
+                log.unread.extend((action != JobAction::Cancel).then_some(at));
+            }
+            (JobAction::Resend, JobState::Finished) => {
+                log.unread.insert(at);
+                self.model.resent.insert(address);
+            }
+            (JobAction::Retry, JobState::Open(open)) if open.state == RecordState::Delayed => {
+                self.model.end_wait(address, BackoffEnd::Retry);
+            }
+            _ => return assert_eq!(result, Ok(false)),
+        }
+        assert_eq!(result, Ok(true));
     }
 
     fn follow_clock(&mut self) {
@@ -309,7 +233,7 @@ impl World {
     fn receive(&mut self, request: Receive<'_>, without: Option<SourceIndex>) -> Grant {
         let earlier = request.request.and_then(|key| self.leases.get(&key).copied());
         let still_leased = self.model.renew(|lease| Some(lease) == earlier);
-        let best = self.model.best_ready();
+        let best = self.model.best_ready(request.only);
         let grant = self.queue.receive(request, |source| Some(source) != without);
         if !still_leased.is_empty() {
             assert_eq!(BTreeSet::from_iter(grant.iter().map(|it| it.receipt.address)), still_leased);
@@ -323,7 +247,10 @@ impl World {
         if self.queue.limits != TIGHT && without.is_none() && !self.model.rules.is_paused {
             let priorities = || grant.iter().map(|delivery| self.model.priority_of(delivery));
             assert!(priorities().max() >= best, "a worker does not get the best ready record");
-            assert!(grant.is_empty() || self.model.best_ready() <= priorities().min(), "a higher priority waits");
+            assert!(
+                grant.is_empty() || self.model.best_ready(request.only) <= priorities().min(),
+                "a higher priority waits"
+            );
         }
 
         self.receipts.extend(grant.iter().rev().map(|delivery| delivery.receipt));
@@ -348,7 +275,6 @@ impl World {
     fn finish_dead_letter(&mut self) {
         for letter in Vec::from_iter(self.queue.dead_letters(..)) {
             assert!(self.dead_lettered.insert(letter.serial), "two dead letters have one identity");
-            assert!(self.model.rules.max_deliveries.is_none_or(|most| letter.failures <= most));
 
             let entries = &self.logs[letter.address.source.place()].entries;
             let original = entries.iter().flatten().find(|record| record.offset == letter.address.offset).unwrap();
@@ -380,6 +306,7 @@ impl World {
     }
 
     fn trim(&mut self, source: SourceIndex, to: Index) {
+        let waiting = self.waiting_retries();
         let log = &mut self.logs[source.place()];
         log.start = log.place(to);
         let start = offset(log.start);
@@ -387,11 +314,10 @@ impl World {
 
         self.model.count(End::Lost, log.unread.extract_if(..log.start, |_| true).count() as u64);
         self.model.end_all(End::Lost, |address, open| {
-            address.source == source
-                && address.offset < start
-                && open.turn.is_none()
-                && open.phase != Phase::DeadLettering
+            let is_undelivered = open.turn.is_none() && open.phase != Phase::DeadLettering;
+            address.source == source && address.offset < start && (is_undelivered || waiting.contains(&address))
         });
+        self.model.log_starts.insert(source, start);
     }
 
     fn truncate(&mut self, source: SourceIndex, to: Index) {
@@ -399,11 +325,12 @@ impl World {
         let end = log.place(to);
         log.entries.truncate(usize::try_from(end).unwrap());
         log.chosen.retain(|at| *at < end);
+        let known_end = self.queue.state().known_end(source).get();
         self.queue.truncate(source, offset(end), log.next_epoch()).unwrap();
 
-        // The queue does not know of a topic's unread records.
-        let unread = log.unread.extract_if(end.., |_| true).count() as u64;
-        self.model.count(End::Lost, if source == DEAD_LETTERS { unread } else { 0 });
+        // The queue does not know of a topic's records beyond its position.
+        let unread = log.unread.extract_if(end.., |_| true).filter(|at| source == DEAD_LETTERS || *at < known_end);
+        self.model.count(End::Lost, unread.count() as u64);
         self.model.end_all(End::Lost, |address, _| address.source == source && address.offset >= offset(end));
     }
 
@@ -425,7 +352,8 @@ impl World {
         // The last scan can exceed a limit.
         let limits = self.queue.limits;
         assert!(
-            leased <= limits.leased && state.in_flight.len() < limits.in_flight + usize::try_from(SCAN_MAX).unwrap()
+            leased <= limits.leased
+                && state.in_flight.len() < limits.in_flight_beside(0) + usize::try_from(SCAN_MAX).unwrap()
         );
 
         let unreported: u64 = self.queue.losses().map(|(.., loss)| loss.numbers.end - loss.numbers.start).sum();
@@ -443,7 +371,8 @@ impl World {
         for (source, unfinished) in state.unfinished(usize::MAX).into_iter().filter(|(it, _)| *it != DEAD_LETTERS) {
             let named = unfinished.into_iter().flat_map(|offsets| offsets.start.get()..offsets.end.get());
             let open = self.model.open.keys().filter(|it| it.source == source).map(|it| it.offset.get());
-            assert_eq!(Vec::from_iter(named), Vec::from_iter(open), "a backup would have other records");
+            let unread = self.logs[source.place()].unread.range(..state.known_end(source).get()).copied();
+            assert_eq!(BTreeSet::from_iter(named), open.chain(unread).collect(), "a backup would have other records");
         }
         let states = [
             RecordState::Ready,
@@ -505,7 +434,7 @@ fn described(state: &State) -> String {
             next_lease,
             next_serial,
             totals,
-            state.counts()
+            (state.counts(), state.retry_rules)
         )
     )
 }

@@ -5,6 +5,7 @@ mod cases;
 mod format;
 mod histories;
 mod model;
+mod moves;
 mod scale;
 
 use std::num::NonZeroU64;
@@ -41,7 +42,7 @@ fn after(millis: u64) -> Timestamp {
 }
 
 fn request(max_records: usize) -> Receive<'static> {
-    Receive { holder: "worker", request: None, max_records, per_key: 1, lease_ms: LEASE_MS, isolates_failures: false }
+    Receive { holder: "worker", request: None, max_records, per_key: 1, lease_ms: LEASE_MS, only: None }
 }
 
 fn ordered(order: Order) -> QueueRules {

@@ -34,6 +34,11 @@ pub(super) struct Open {
     lock: Option<i64>,
     failures: u32,
     timeouts: u32,
+    /// When the last unsuccessful delivery ended.
+    tried_at: Option<Timestamp>,
+    /// Whether the record has had to wait since then, and whether that wait is the queue's backoff.
+    wait: Option<bool>,
+    was_resent: bool,
 }
 
 pub(super) struct Model {
@@ -43,6 +48,8 @@ pub(super) struct Model {
     pub(super) latest_wall: Timestamp,
     pub(super) open: BTreeMap<Address, Open>,
     pub(super) totals: Totals,
+    pub(super) log_starts: BTreeMap<SourceIndex, Offset>,
+    pub(super) resent: BTreeSet<Address>,
     leases: BTreeSet<u64>,
     turns: usize,
 }
@@ -56,6 +63,8 @@ impl Model {
             latest_wall,
             open: BTreeMap::new(),
             totals: Totals::new(),
+            log_starts: BTreeMap::new(),
+            resent: BTreeSet::new(),
             leases: BTreeSet::new(),
             turns: 0,
         }
@@ -77,6 +86,9 @@ impl Model {
             lock: None,
             failures: 0,
             timeouts: 0,
+            tried_at: None,
+            wait: None,
+            was_resent: self.resent.contains(&Address { source, offset: record.offset }),
         };
         assert!(self.open.insert(Address { source, offset: record.offset }, open).is_none(), "scanned twice");
     }
@@ -117,15 +129,19 @@ impl Model {
     }
 
     /// The highest priority of the records that a worker has to be able to get.
-    pub(super) fn best_ready(&self) -> Option<Priority> {
+    pub(super) fn best_ready(&self, only: Option<Attempt>) -> Option<Priority> {
         let is_ready = |open: &Open| {
             matches!(open.phase, Phase::Idle { latest, .. } if latest <= self.now.wall) && !self.has_expired(open)
         };
+        // Of a key's ready records, only the first is offered, and only that one can be a retry.
+        let is_wanted = |address: Address, open: &Open| {
+            let is_retry = open.tried_at.is_some() || self.siblings(address).any(|(_, other)| other.tried_at.is_some());
+            only.is_none_or(|only| is_retry == (only == Attempt::Retry))
+        };
         let lets_pass = |other: &Open| is_ready(other) || (other.turn.is_none() && self.is_delayed(other));
-        let ready = self
-            .open
-            .iter()
-            .filter(|(address, open)| is_ready(open) && self.siblings(**address).all(|(_, other)| lets_pass(other)));
+        let ready = self.open.iter().filter(|(address, open)| {
+            is_ready(open) && is_wanted(**address, open) && self.siblings(**address).all(|(_, other)| lets_pass(other))
+        });
         ready.map(|(_, open)| self.priority(open)).max()
     }
 
@@ -173,8 +189,10 @@ impl Model {
             assert!(!self.is_delayed(open), "a record is delivered early");
             assert!(!self.has_expired(open), "an expired record is delivered");
             assert_eq!((delivery.receipt.lease, delivery.number), (number, open.failures + 1));
+            assert_eq!(delivery.tried_at, open.tried_at);
+            assert!(request.only.is_none_or(|only| open.tried_at.is_some() == (only == Attempt::Retry)));
 
-            let is_last_chance = Some(open.failures + 1) == self.rules.max_deliveries;
+            let is_last_chance = self.rules.max_deliveries.is_some_and(|most| open.failures + 1 >= most);
             let needs_isolation = open.timeouts >= 2 || (open.timeouts == 1 && is_last_chance);
             assert!(!needs_isolation || grant.len() == 1, "a record that kills its workers has company");
             self.check_key(address, number, request.per_key);
@@ -183,6 +201,7 @@ impl Model {
             let open = self.open.get_mut(&address).unwrap();
             open.phase = Phase::Leased { length, until: self.now.instant + length };
             open.lease = Some(number);
+            open.wait = None;
             open.turn.get_or_insert(self.turns);
             self.turns += 1;
         }
@@ -200,7 +219,7 @@ impl Model {
             assert!(other.turn.is_none() || other.turn > open.turn.or(Some(usize::MAX)), "a failed record is passed");
 
             // Dead letters are redriven in any order.
-            let is_in_order = !open.was_delayed && !other.was_delayed && at.source != DEAD_LETTERS;
+            let is_in_order = !open.was_delayed && !other.was_delayed && at.source != DEAD_LETTERS && !other.was_resent;
             assert!(!is_in_order || at.source != address.source || at > address, "a key is out of order");
         }
         assert!(together <= per_key);
@@ -224,8 +243,8 @@ impl Model {
             AckType::Nack { delay_ms } => self.fail(address, delay_ms),
             AckType::Reject => self.take_back(address, Phase::DeadLettering),
             AckType::Postpone { delay_ms } if self.is_next(address) => {
-                let due = self.now.wall.after(Duration::from_millis(delay_ms.into()));
-                self.take_back(address, Phase::Idle { earliest: due, latest: due });
+                self.open.get_mut(&address).unwrap().tried_at = Some(self.now.wall);
+                self.delay(address, Some(delay_ms.into()));
             }
             AckType::Release | AckType::Unsent | AckType::Postpone { .. } => self.take_back(address, READY),
             AckType::Extend { lease_ms } => {
@@ -288,15 +307,65 @@ impl Model {
     fn fail(&mut self, address: Address, delay_ms: Option<u64>) {
         let open = self.open.get_mut(&address).unwrap();
         open.failures += 1;
-        if Some(open.failures) == self.rules.max_deliveries {
+        open.tried_at = Some(self.now.wall);
+        if self.rules.max_deliveries.is_some_and(|most| open.failures >= most) {
             return self.take_back(address, Phase::DeadLettering);
         }
+        self.delay(address, delay_ms);
+    }
 
+    /// Makes a record wait from the end of its last delivery, for `delay_ms` or else for the backoff.
+    fn delay(&mut self, address: Address, delay_ms: Option<u64>) {
+        let open = self.open.get_mut(&address).unwrap();
         let Backoff { first_ms, max_ms, .. } = self.rules.backoff;
-        let backoff = (u64::from(first_ms) << (open.failures - 1).min(20)).min(max_ms.into());
+        let backoff = (u64::from(first_ms) << open.failures.saturating_sub(1).min(20)).min(max_ms.into());
         let [earliest, latest] = [backoff, backoff * 6 / 5]
-            .map(|millis| self.now.wall.after(Duration::from_millis(delay_ms.unwrap_or(millis))));
-        self.take_back(address, if delay_ms == Some(0) { READY } else { Phase::Idle { earliest, latest } });
+            .map(|millis| open.tried_at.unwrap().after(Duration::from_millis(delay_ms.unwrap_or(millis))));
+        if delay_ms == Some(0) {
+            return self.take_back(address, READY);
+        }
+
+        open.wait = Some(delay_ms.is_none());
+        self.take_back(address, Phase::Idle { earliest, latest });
+        if self.log_starts.get(&address.source).is_some_and(|start| address.offset < *start) {
+            self.end(address, End::Lost);
+        }
+    }
+
+    /// Checks that these are the records that are waiting for a retry. The queue chooses when a backoff ends within
+    /// the range of its jitter, so the model cannot list them itself.
+    pub(super) fn check_waiting(&self, waiting: &[Address]) {
+        for (address, open) in &self.open {
+            let may_wait = open.wait.is_some() && matches!(open.phase, Phase::Idle { .. });
+            let must_wait = may_wait && self.is_delayed(open);
+            assert!(if waiting.contains(address) { may_wait } else { !must_wait }, "{open:?}");
+        }
+    }
+
+    /// Applies the current rules to a record that is waiting for a retry.
+    pub(super) fn reschedule(&mut self, address: Address, is_in_backoff: bool) {
+        let open = &self.open[&address];
+        if self.rules.max_deliveries.is_some_and(|most| open.failures >= most) {
+            self.take_back(address, Phase::DeadLettering);
+        } else if is_in_backoff && open.wait == Some(true) {
+            self.delay(address, None);
+        }
+    }
+
+    /// The records that have had an unsuccessful delivery, and are neither leased nor being dead-lettered.
+    pub(super) fn failed(&self) -> Vec<Address> {
+        let failed = self.open.iter().filter(|(_, it)| it.tried_at.is_some() && matches!(it.phase, Phase::Idle { .. }));
+        failed.map(|(address, _)| *address).collect()
+    }
+
+    pub(super) fn end_wait(&mut self, address: Address, end: BackoffEnd) {
+        let open = self.open.get_mut(&address).unwrap();
+        open.phase = if end == BackoffEnd::Retry { READY } else { Phase::DeadLettering };
+        open.wait = None;
+    }
+
+    pub(super) fn is_locked(&self, address: Address) -> bool {
+        self.open[&address].lock.is_some()
     }
 
     fn take_back(&mut self, address: Address, phase: Phase) {

@@ -1,11 +1,12 @@
-//! Records what a queue's producers and workers have seen, and checks it against the queue's guarantees.
+//! Records what a queue's producers, workers and operator have seen, and checks it against the queue's guarantees.
 //!
 //! Responses arrive in any order, so lease numbers determine the order of deliveries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidegate_model::queues::{AckType, End, OnExpiry, Order, Outcome, QueueSettings, Totals};
+use tidegate_cluster::FoundJob;
+use tidegate_model::queues::{AckType, End, JobState, OnExpiry, Order, Outcome, QueueSettings, RecordState, Totals};
 use tracing::debug;
 
 use crate::faults::FaultKind;
@@ -17,6 +18,8 @@ use crate::world::world;
 pub struct Job {
     /// Each key belongs to one producer, which writes its jobs in the order of their ids.
     pub key: Option<String>,
+    /// The job's partition and offset, once its producer has been told.
+    pub position: Option<(u32, u64)>,
     pub is_filtered_out: bool,
     pub due: Option<Duration>,
     pub expires: Option<Duration>,
@@ -32,6 +35,12 @@ pub struct Job {
     pub end: Option<End>,
     pub may_be_acknowledged: bool,
     pub may_be_rejected: bool,
+    /// Set before the operator's first request and never cleared, because a request can take effect at any later time.
+    pub may_be_cancelled: bool,
+    /// As `may_be_cancelled`, for a request that ends the job's delay or backoff.
+    pub may_be_made_due: bool,
+    /// Whether the queue has confirmed a cancellation to the operator.
+    pub is_cancelled: bool,
     pub is_committed: bool,
 }
 
@@ -68,6 +77,8 @@ pub struct Ledger {
     settings: QueueSettings,
     /// A job's id is its index.
     pub jobs: Vec<Job>,
+    /// Whether the operator has ever asked to retry all failed jobs.
+    pub may_end_backoffs: bool,
     leases: BTreeMap<u64, Lease>,
 }
 
@@ -87,7 +98,7 @@ fn may_have_passed(time: Duration) -> bool {
 
 impl Ledger {
     pub fn new(settings: QueueSettings) -> Self {
-        Self { settings, jobs: Vec::new(), leases: BTreeMap::new() }
+        Self { settings, jobs: Vec::new(), may_end_backoffs: false, leases: BTreeMap::new() }
     }
 
     /// The true duration of a lease on the fastest clock.
@@ -105,8 +116,8 @@ impl Ledger {
             let job = &mut self.jobs[id];
             job.deliveries.insert(lease, number);
             let is_expired = job.expires.is_some_and(|at| first_sent.saturating_sub(at) > clock_error());
-            let is_due =
-                job.due.iter().chain(job.nacks.range(..lease).map(|(_, due)| due)).all(|at| may_have_passed(*at));
+            let backoffs = job.nacks.range(..lease).map(|(_, due)| due).filter(|_| !self.may_end_backoffs);
+            let is_due = job.may_be_made_due || job.due.iter().chain(backoffs).all(|at| may_have_passed(*at));
             let has_attempts = self.settings.rules.max_deliveries.is_none_or(|most| number <= most);
             assert!(!job.is_filtered_out, "job {id} is delivered although the filter excludes it");
             assert!(!is_expired || may_clock_lag(), "job {id} is delivered after it expired: {job:?}");
@@ -133,8 +144,7 @@ impl Ledger {
         for earlier in Vec::from_iter((0..id).filter(|it| self.share_ordered_key(*it, id) && !ahead.contains(it))) {
             let job = &self.jobs[earlier];
             if job.due.is_none() && !job.is_filtered_out {
-                let may_have_finished = End::ALL.into_iter().any(|end| self.may_end(job, end));
-                assert!(may_have_finished, "job {id} has overtaken job {earlier}: {job:?}");
+                assert!(self.may_have_finished(job), "job {id} has overtaken job {earlier}: {job:?}");
                 self.jobs[earlier].finish(lease.saturating_sub(1));
                 self.check_deliveries(earlier);
             }
@@ -158,7 +168,10 @@ impl Ledger {
         let before = self.leases.range(..number).map(|(_, other)| (other, own));
         let after = self.leases.range(number + 1..).map(|(_, other)| (own, other));
         for (old, new) in before.chain(after).filter(|(old, new)| new.received_at < old.expires.min(old.given_up_at)) {
-            let conflicts = old.ids.iter().any(|a| new.ids.iter().any(|b| a == b || self.share_ordered_key(*a, *b)));
+            // A cancellation frees a job's key without interrupting its worker.
+            let blocks =
+                |a: usize, b: usize| a == b || (self.share_ordered_key(a, b) && !self.jobs[a].may_be_cancelled);
+            let conflicts = old.ids.iter().any(|a| new.ids.iter().any(|b| blocks(*a, *b)));
             assert!(!conflicts, "two workers hold the same job or key: {old:?} and {new:?}");
         }
     }
@@ -166,6 +179,11 @@ impl Ledger {
     /// Whether the lease can have ended only through a request of its worker.
     pub fn is_unexpired(&self, lease: u64) -> bool {
         os::now() < self.leases[&lease].expires
+    }
+
+    /// Whether the operator may have cancelled one of the lease's jobs.
+    pub fn may_have_cancelled(&self, lease: u64) -> bool {
+        self.leases[&lease].ids.iter().any(|id| self.jobs[*id].may_be_cancelled)
     }
 
     /// Notes that a worker is about to send a request that ends its lease.
@@ -208,6 +226,7 @@ impl Ledger {
                     .insert(lease, sent + Duration::from_millis(delay_ms.filter(|_| !may_clock_lag()).unwrap_or(0)));
             }
             (_, Outcome::Ok) => {}
+            (_, Outcome::Finished) if job.may_be_cancelled => job.finish(u64::MAX),
             (AckType::Ack, Outcome::Finished) if is_unexpired => {
                 debug!("queue: an earlier attempt has acknowledged job {id}");
                 self.confirm(id, lease, End::Acknowledged);
@@ -227,23 +246,71 @@ impl Ledger {
     pub fn confirm(&mut self, id: usize, lease: u64, end: End) {
         let job = &mut self.jobs[id];
         assert!(job.end.is_none(), "job {id} has the second outcome {end:?} under lease {lease}: {job:?}");
+        assert!(end == End::Dead || !job.is_cancelled, "job {id} is both cancelled and {end:?}: {job:?}");
         job.end = Some(end);
         job.finish(lease);
         self.check_deliveries(id);
     }
 
+    /// Whether a job is certain to get no dead letter, provided that no worker rejects it from now on.
+    pub fn gets_no_dead_letter(&self, id: usize) -> bool {
+        let job = &self.jobs[id];
+        let rules = self.settings.rules;
+        let expires_to_letter = rules.on_expiry == OnExpiry::DeadLetter && job.expires.is_some();
+        self.settings.dead_letter_topic.is_none()
+            || !(job.may_be_rejected || rules.max_deliveries.is_some() || expires_to_letter)
+    }
+
+    /// Checks that the requests so far can explain the state that the operator was shown.
+    pub fn looked_up(&self, id: usize, found: &FoundJob) {
+        let job = &self.jobs[id];
+        let is_explained = match &found.state {
+            _ if found.dead_letter_offset.is_some() => self.may_be_dead_lettered(job),
+            JobState::Unread => true,
+            JobState::Open(_) => !job.is_filtered_out,
+            JobState::Dead => false,
+            JobState::Finished => job.is_filtered_out || self.may_have_finished(job),
+        };
+        assert!(is_explained, "job {id} is shown as {found:?}: {job:?}");
+    }
+
+    /// Notes that a request that was first sent at `first_sent` has cancelled a job in the state `before`.
+    pub fn cancelled(&mut self, id: usize, before: &JobState, first_sent: Duration) {
+        let job = &mut self.jobs[id];
+        // A rejected job is finished for its worker, but can be cancelled until its dead letter is written.
+        let was_dead_lettering = matches!(before, JobState::Open(open) if open.state == RecordState::DeadLettering);
+        let had_other_end = job.end.is_some() || job.finished_at.is_some_and(|at| at < first_sent);
+        assert!(!job.is_cancelled, "job {id} is cancelled twice: {job:?}");
+        assert!(job.end != Some(End::Acknowledged), "job {id} is both acknowledged and cancelled: {job:?}");
+        assert!(was_dead_lettering || !had_other_end, "job {id} is cancelled after it finished: {job:?}");
+
+        job.is_cancelled = true;
+        job.finish(if *before == JobState::Unread { 0 } else { u64::MAX });
+        self.check_deliveries(id);
+    }
+
+    fn may_be_dead_lettered(&self, job: &Job) -> bool {
+        let rules = self.settings.rules;
+        let has_expired = rules.on_expiry == OnExpiry::DeadLetter && job.may_have_expired();
+        // Deliveries whose responses are lost can use up all attempts.
+        job.may_be_rejected || rules.max_deliveries.is_some() || has_expired
+    }
+
+    fn may_have_finished(&self, job: &Job) -> bool {
+        End::ALL.into_iter().any(|end| self.may_end(job, end))
+    }
+
     /// Whether the requests so far can explain that a job ends in this way.
     fn may_end(&self, job: &Job, end: End) -> bool {
-        let rules = self.settings.rules;
-        let expires_as = |on_expiry| rules.on_expiry == on_expiry && job.may_have_expired();
         match end {
             _ if job.is_filtered_out => false,
+            _ if job.is_cancelled => end == End::Cancelled,
             End::Lost => false,
+            End::Cancelled => job.may_be_cancelled && job.end != Some(End::Acknowledged),
             _ if job.end.is_some() => job.end == Some(end),
             End::Acknowledged => job.may_be_acknowledged,
-            // Deliveries whose responses are lost can use up all attempts.
-            End::Dead => job.may_be_rejected || rules.max_deliveries.is_some() || expires_as(OnExpiry::DeadLetter),
-            End::Expired => expires_as(OnExpiry::Count),
+            End::Dead => self.may_be_dead_lettered(job),
+            End::Expired => self.settings.rules.on_expiry == OnExpiry::Count && job.may_have_expired(),
             End::Compacted | End::Skipped => false,
         }
     }
@@ -261,7 +328,12 @@ impl Ledger {
             );
 
             if !job.is_filtered_out {
-                let fits_letters = |end| letter_count.is_none_or(|count| (count == 1) == (end == End::Dead));
+                let fits_letters = |end: End| match (end, letter_count) {
+                    (_, None) => true,
+                    // The job can be cancelled while its dead letter is being written.
+                    (End::Cancelled, Some(1)) => self.may_be_dead_lettered(job),
+                    (_, Some(count)) => (count == 1) == (end == End::Dead),
+                };
                 let ends =
                     Vec::from_iter(End::ALL.into_iter().filter(|end| self.may_end(job, *end) && fits_letters(*end)));
                 assert!(

@@ -1,7 +1,8 @@
-//! Producers and workers of one queue. Checks that a job has one worker at a time, is delivered neither early nor after
-//! it has finished, keeps its place in the order of its key, and has exactly one outcome.
+//! Producers, workers and an operator of one queue. Checks that a job has one worker at a time, is delivered neither
+//! early nor after it has finished or was cancelled, keeps its place in its key's order, and has exactly one outcome.
 
 mod ledger;
+mod operator;
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, UNIX_EPOCH};
@@ -90,7 +91,8 @@ pub async fn run() {
         ledger: RefCell::new(Ledger::new(settings.clone())),
     };
     let produce_and_drain = async {
-        tokio::join!(join_all((0..partitions).map(|index| clients.produce(index, partitions))), pause_and_resume());
+        let producers = join_all((0..partitions).map(|index| clients.produce(index, partitions)));
+        tokio::join!(producers, pause_and_resume(), operator::run(&clients.ledger));
         let totals = until_drained().await;
         clients.is_drained.set(true);
         totals
@@ -110,10 +112,14 @@ impl Clients {
             sleep(random::millis(..700 * u64::from(partitions))).await;
             is_last = !world().is_running();
 
+            let first_id = self.ledger.borrow().jobs.len();
             let jobs = Vec::from_iter((0..random::number(1..4)).map(|_| self.draw_job(partition)));
             let key = random::number(..);
             let offset = retry("produce jobs", |gateway| append(gateway, partition, key, jobs.clone())).await.unwrap();
             debug!("queue: {} jobs from {} on are at {TOPIC}-{partition}@{offset}", jobs.len(), jobs[0].value);
+            for (job, offset) in self.ledger.borrow_mut().jobs[first_id..][..jobs.len()].iter_mut().zip(offset..) {
+                job.position = Some((partition, offset));
+            }
         }
     }
 
@@ -163,12 +169,14 @@ impl Clients {
             }
         }
 
+        // The operator's request to make a job due would redrive its dead letter, and the ledger allows one outcome.
+        let may_reject = batch.iter().all(|it| !self.ledger.borrow().jobs[it.id].may_be_made_due);
         let ack_type = match random::number(..20) {
             0..4 if self.has_transactions => return self.commit(batch).await,
             _ if !world().is_running() => AckType::Ack,
             4 => return debug!("queue: the worker with lease {} goes silent", batch[0].lease),
             5 => AckType::Release,
-            6 | 7 => AckType::Reject,
+            6 | 7 if may_reject => AckType::Reject,
             8..11 => AckType::Nack { delay_ms: pick(&[None, Some(0), Some(1_500)]) },
             _ => AckType::Ack,
         };
@@ -198,6 +206,9 @@ impl Clients {
                 }
                 Some(ErrorCode::LeaseOver | ErrorCode::LeaseLost) if !self.ledger.borrow().is_unexpired(lease) => {
                     return debug!("queue: lease {lease} ended before its transaction");
+                }
+                Some(ErrorCode::LeaseLost) if self.ledger.borrow().may_have_cancelled(lease) => {
+                    return debug!("queue: a job of lease {lease} was cancelled before its transaction");
                 }
                 _ => panic!("the transaction of lease {lease} failed with {failure}"),
             }
