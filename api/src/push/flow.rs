@@ -8,7 +8,8 @@
 //! | with `Tidegate-Retry: never` | dead-lettered | |
 //! | another status, a timeout | counts a failure if the endpoint accepts others, and is otherwise postponed | |
 //! | another status with `Retry-After` | postponed | |
-//! | 429, 503 | postponed | wait for `Retry-After` or a second; the window halves |
+//! | 503 | postponed | the window halves |
+//! | 429, 503 with `Retry-After` | postponed | wait for `Retry-After` or a second; the window halves |
 //! | no connection | released | wait for a second, doubling up to a minute |
 //! | 410 | released | the queue is paused |
 //!
@@ -102,13 +103,6 @@ pub(super) struct Failures {
     last: Instant,
 }
 
-impl Failures {
-    /// The time from the first failure to the last one.
-    pub(super) fn duration(&self) -> Duration {
-        self.last - self.first
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct FlowControl {
     concurrency: u32,
@@ -150,7 +144,14 @@ impl FlowControl {
     }
 
     pub(super) fn is_breaker_open(&self) -> bool {
-        self.failures.is_some_and(|failures| failures.duration() >= BREAKER_DELAY)
+        self.failures.is_some_and(|failures| failures.last - failures.first >= BREAKER_DELAY)
+    }
+
+    /// When the current failures began, if they have lasted for `duration`. They last while a failed record waits for
+    /// its backoff to end.
+    pub(super) fn failing_since(&self, duration: Duration, now: Instant) -> Option<Timestamp> {
+        let failures = self.failures?;
+        (self.last_activity.min(now).saturating_duration_since(failures.first) >= duration).then_some(failures.since)
     }
 
     /// Whether the endpoint's `Retry-After` asks for a longer pause than any failure causes.
@@ -247,7 +248,7 @@ impl FlowControl {
             ResponseKind::Throttled { retry_after } => {
                 self.connect_pause = None;
                 self.window = if is_paused { self.window } else { (self.window / 2).max(1) };
-                retry_after.unwrap_or(PAUSE_MIN)
+                retry_after.unwrap_or_default()
             }
             _ => {
                 self.connect_pause = None;
@@ -443,6 +444,13 @@ mod tests {
     }
 
     #[test]
+    fn status_503_alone_pauses_no_first_attempt() {
+        let mut sender = Sender::new();
+        (0..200).for_each(|_| _ = sender.send_new(UNAVAILABLE));
+        assert_eq!((sender.now - sender.start, sender.flow.window), (Duration::from_secs(2), 1));
+    }
+
+    #[test]
     fn a_rate_limit_pauses_the_queue_and_halves_the_window_once() {
         let Sender { mut flow, now, .. } = Sender::new();
         (0..4).for_each(|_| flow.begin(&new_record(), now));
@@ -471,8 +479,10 @@ mod tests {
         let mut sender = Sender::new();
         let mut record = Request { backoff: 4 * IDLE_TIME, ..new_record() };
         sender.send(&mut record, ResponseKind::Invalid { retry_after: None });
+        assert_eq!(sender.flow.failing_since(PAUSE_MAX, sender.now), None);
+
         sender.flow.expire(sender.now + record.backoff);
-        assert!(sender.flow.failures.is_some());
+        assert_eq!(sender.flow.failing_since(PAUSE_MAX, sender.now + PAUSE_MAX), Some(record.started));
     }
 
     #[test]

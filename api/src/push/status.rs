@@ -15,8 +15,8 @@ const ATTEMPTS_KEPT: usize = 100;
 const STALL_DELAY: Duration = Duration::from_secs(60);
 /// An unchanged status is reported again after this time, because the coordinator forgets it when it reloads.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the pusher waits for the controller to pause the queue. It handles no responses meanwhile.
-const DISABLE_WAIT: Duration = Duration::from_secs(2);
+/// How long the pusher waits for the controller or the coordinator. It handles no responses meanwhile.
+const CALL_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) struct StatusReport {
     /// The most recent requests, newest first.
@@ -26,6 +26,8 @@ pub(super) struct StatusReport {
     stall: StallReport,
     /// The start of the failures that was last reported, if any report was made.
     reported: Option<ReportedFailures>,
+    /// What the coordinator had stored when this node began to push, once that is known.
+    inherited: Option<Option<Timestamp>>,
 }
 
 #[derive(Clone, Copy)]
@@ -43,6 +45,7 @@ impl StatusReport {
             is_gone: false,
             stall: StallReport::new(StallCause::Push),
             reported: None,
+            inherited: None,
         }
     }
 
@@ -75,17 +78,20 @@ impl StatusReport {
         let failing_since = self.report_failures(node, queue, flow, disable_after).await;
         let since = |time: Timestamp| jiff::Timestamp::from_second(time.millis() / 1_000).unwrap_or_default();
         let failing = failing_since.map(|time| format!("the endpoint has accepted no record since {}", since(time)));
-        let paused =
-            flow.has_long_pause(now).then(|| "the endpoint has asked for a long pause with Retry-After".to_owned());
+        let paused = flow.has_long_pause(now).then(|| {
+            "the endpoint has asked for a long pause with Retry-After; to end it, pause and resume the queue".to_owned()
+        });
         self.stall.set(node, queue, obstacle.or(failing.clone()).or(paused)).await;
 
         let deadline = failing_since.zip(disable_after).map(|(since, time)| since.after(time));
-        let is_overdue = deadline.is_some_and(|deadline| deadline <= node.clock().bounds().earliest);
+        // The endpoint may have recovered while the cluster was down.
+        let is_overdue =
+            flow.failures.is_some() && deadline.is_some_and(|deadline| deadline <= node.clock().bounds().earliest);
         let gone = self.is_gone.then(|| "the endpoint returned 410".to_owned());
         if let Some(reason) = gone.or(failing.filter(|_| is_overdue)) {
             tracing::warn!(queue = %queue.name, "pausing a queue, because {reason}");
             // After an error, the next report tries again.
-            let _ = timeout(DISABLE_WAIT, node.disable_pushes(queue, reason)).await;
+            let _ = timeout(CALL_WAIT, node.disable_pushes(queue, reason)).await;
         }
     }
 
@@ -99,9 +105,9 @@ impl StatusReport {
         disable_after: Option<Duration>,
     ) -> Option<Timestamp> {
         let delay = disable_after.map_or(STALL_DELAY, |time| time.min(STALL_DELAY));
-        let since = flow.failures.filter(|failures| failures.duration() >= delay).map(|failures| failures.since);
+        let since = flow.failing_since(delay, Instant::now());
         if since.is_none() && !flow.has_recovered(Instant::now()) {
-            return None;
+            return self.earlier_failures(node, queue).await;
         }
 
         // A later series of failures must not continue a stored one whose end could not be reported.
@@ -113,5 +119,14 @@ impl StatusReport {
             self.reported = Some(ReportedFailures { since, stored });
         }
         self.reported?.stored
+    }
+
+    /// Since when the endpoint was failing before this node began to push. Without it, a restart would end the stall.
+    async fn earlier_failures(&mut self, node: &Gateway, queue: &QueueDefinition) -> Option<Timestamp> {
+        if self.inherited.is_none() {
+            let description = timeout(CALL_WAIT, node.describe_queue(&queue.name)).await.ok()?.ok()?;
+            self.inherited = Some(description.pushes_failing_since);
+        }
+        self.inherited?
     }
 }

@@ -145,5 +145,5 @@ fn a_restart_does_not_reset_the_time_until_an_endpoint_is_disabled() {
 
     let node = node.restart(&ALLOW_PUSHES).unwrap();
     let queue = Queue::named(&node.admin, "q");
-    queue.until(&json!({"push/failing_since": since}));
+    queue.until(&json!({"push/failing_since": since, "stalls/0/cause": "push"}));
 }
