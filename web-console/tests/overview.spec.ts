@@ -42,8 +42,10 @@ test('the overview shows a dead node, a stuck group, a blocking transaction and 
   const overview = `${nodes.url}/console/`;
   const troubles = [/^Node 3 is down/, /^Group billing · Stuck/, /^Transaction importer · Blocks ledger/, /^Queue mail · 400 dead letters/];
   await page.goto(overview);
-  // A group is stuck only after 30 seconds. The disk of this machine may be nearly full.
-  await expect(page.getByRole('alert').filter({ hasNotText: 'nearly full' })).toHaveText(troubles, { timeout: 90_000 });
+  // The disk of this machine may be nearly full.
+  const alerts = page.getByRole('alert').filter({ hasNotText: 'nearly full' });
+  // A group is stuck only after 30 seconds.
+  await expect(alerts).toHaveText(troubles, { timeout: 90_000 });
   for (const [appearance, options] of Object.entries(APPEARANCES)) {
     const other = await browser.newPage(options);
     await other.goto(overview);
@@ -63,6 +65,8 @@ test('the overview shows a dead node, a stuck group, a blocking transaction and 
   };
   for (const [name, fix] of Object.entries(fixes)) {
     await page.goto(overview);
+    // An alert that appears later moves the links below it.
+    await expect(alerts).toHaveText(troubles);
     await page.getByRole('link', { name }).click();
     await expect(fix).toBeVisible();
   }
