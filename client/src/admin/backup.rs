@@ -23,6 +23,19 @@ pub struct TopicHistory {
     /// The partitions that lack records within their offset range, because compaction removed tombstones or a backup
     /// missed records.
     pub removed: Vec<RemovedRecords>,
+    /// The partition counts that the topic had before partitions were added, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_partition_counts: Vec<EarlierPartitionCount>,
+}
+
+/// A partition count that a topic had until partitions were added.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierPartitionCount {
+    pub partitions: u32,
+    /// When partitions were added, in ms since 1970.
+    pub until: i64,
+    /// The end offset of each partition shortly before that time. It is 0 or missing if it is not known.
+    pub end_offsets: Vec<u64>,
 }
 
 /// The saved history of one incarnation of a topic, which is called a log here. Deleting a topic and creating it again

@@ -12,6 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use tidegate_model::error::Error;
+use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::command::PartitionId;
 use tidegate_model::metadata::image::{Topic, VersionedImage};
 use tidegate_storage::io::DiskSpace;
@@ -90,12 +91,14 @@ const IDLE_PRODUCER_CHECK: Duration = Duration::from_secs(60);
 /// Retention holds: for each partition of a topic, the first offset that a queue still needs, if any.
 pub(crate) type Holds = BTreeMap<PartitionIndex, Offset>;
 pub(crate) type AskHolds = Box<dyn Fn(Arc<Topic>) -> BoxFuture<'static, Holds> + Send + Sync>;
+/// Is called with a partition and its next log start offset.
+pub(crate) type AnnounceLoss = Box<dyn Fn(PartitionRef, Offset) -> BoxFuture<'static, ()> + Send + Sync>;
 
-pub(super) struct Holders(pub(super) AskHolds);
+pub(super) struct Callback<F>(pub(super) F);
 
-impl fmt::Debug for Holders {
+impl<F> fmt::Debug for Callback<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Holders")
+        f.write_str("Callback")
     }
 }
 
@@ -130,7 +133,9 @@ pub(crate) struct PartitionRegistry {
     pub(super) planned:
         parking_lot::Mutex<BTreeMap<(NodeId, Option<tidegate_model::security::principal::Principal>), usize>>,
     /// The callback with which retention asks the queues which records they still need.
-    pub(super) holders: OnceLock<Holders>,
+    pub(super) holders: OnceLock<Callback<AskHolds>>,
+    /// The callback that retention calls before it deletes records that a queue still needs.
+    pub(super) announce_loss: OnceLock<Callback<AnnounceLoss>>,
     /// The replication sessions of the nodes that follow partitions led by this node.
     pub(super) sessions: FetchSessions,
     /// The leader epoch in which each damaged replica was closed. The entry is kept until an empty log replaces it.
@@ -203,6 +208,7 @@ impl PartitionRegistry {
             unopened: AtomicUsize::new(0),
             planned: parking_lot::Mutex::default(),
             holders: OnceLock::new(),
+            announce_loss: OnceLock::new(),
             sessions: FetchSessions::default(),
             closed_in: parking_lot::Mutex::default(),
             lost: parking_lot::Mutex::new(Some(Vec::new())),

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
 use tidegate_storage::{RetentionHold, RetentionPolicy};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::registry::{AskHolds, Holders, Holds, PartitionRegistry};
+use super::registry::{AnnounceLoss, AskHolds, Callback, Holds, PartitionRegistry};
 use crate::limits::LimitKind;
 use crate::partition::{Partition, RoleChange};
 
@@ -22,11 +23,18 @@ const CLOCK_JUMP_MS: u64 = 1_000;
 /// How long retention waits for a partition's turn to delete segments. After this time, the partition is left for the
 /// next check.
 const TRIM_WAIT: Duration = Duration::from_secs(60);
+/// How long the announcements to a topic's queues may delay its retention.
+const ANNOUNCE_WAIT: Duration = Duration::from_secs(10);
 
 impl PartitionRegistry {
     /// Registers the callback that asks the queues which records they still need, before retention deletes by age.
     pub(crate) fn ask_before_retention(&self, ask: AskHolds) {
-        let _ = self.holders.set(Holders(ask));
+        let _ = self.holders.set(Callback(ask));
+    }
+
+    /// Registers the callback that is called before retention deletes records that a queue still needs.
+    pub(crate) fn announce_losses(&self, announce: AnnounceLoss) {
+        let _ = self.announce_loss.set(Callback(announce));
     }
 
     /// Applies retention every `log.retention.check.interval.ms`, and after every wall clock jump. After a jump, the
@@ -68,9 +76,10 @@ impl PartitionRegistry {
             let sender = sender.clone();
             asking.push(async move {
                 let holds = match self.holders.get() {
-                    Some(Holders(ask)) => ask(Arc::clone(&topic)).await,
+                    Some(Callback(ask)) => ask(Arc::clone(&topic)).await,
                     None => Holds::new(),
                 };
+                let _ = timeout(ANNOUNCE_WAIT, self.announce(&topic, &partitions, &holds)).await;
                 let _ = sender.send((topic, partitions, holds)).await;
             });
         }
@@ -86,9 +95,24 @@ impl PartitionRegistry {
         tokio::join!(asking.collect::<()>(), trimming);
     }
 
+    /// Announces each deletion that includes records which a queue still needs.
+    async fn announce(&self, topic: &Topic, partitions: &[Arc<Partition>], holds: &Holds) {
+        let Some(Callback(announce)) = self.announce_loss.get() else { return };
+        for partition in partitions {
+            let Some(hold) = hold_of(topic, partition, holds) else { continue };
+            let offsets = partition.offsets();
+            let policy = RetentionPolicy { hold: Some(hold), ..RetentionPolicy::from(&topic.config) };
+            let now = self.context.clock.moment();
+
+            let start = partition.reader().start_after_retention(offsets.log_end, offsets.last_stable, &policy, now);
+            if let Some(start) = start.filter(|start| *start > hold.from) {
+                announce(PartitionRef::new(topic, partition.id().partition), start).await;
+            }
+        }
+    }
+
     async fn expire(&self, topic: &Topic, partition: &Arc<Partition>, holds: &Holds) {
-        let from = holds.get(&partition.id().partition);
-        let hold = from.map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms });
+        let hold = hold_of(topic, partition, holds);
         let trims = self.limits().of(LimitKind::Trims);
         if self.has_expired(topic, partition, hold)
             && let Ok(permits) = partition.trim_permits(trims, Instant::now() + TRIM_WAIT).await
@@ -105,4 +129,8 @@ impl PartitionRegistry {
         matches!(offsets.role, RoleChange::Leading { .. })
             && partition.reader().has_expired(offsets.log_end, offsets.last_stable, &policy, now)
     }
+}
+
+fn hold_of(topic: &Topic, partition: &Partition, holds: &Holds) -> Option<RetentionHold> {
+    holds.get(&partition.id().partition).map(|from| RetentionHold { from: *from, ms: topic.config.queue_hold_ms })
 }

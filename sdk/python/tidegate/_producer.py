@@ -47,6 +47,7 @@ class Pending:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, topic: str) -> None:
         self.loop = loop
+        self.process = os.getpid()
         self.topic = topic
         self.records: list[bytes] = []
         self.bytes = 0
@@ -54,6 +55,8 @@ class Pending:
         self.outcomes: Future[list[Outcome]] = Future()
         # One caller's cancellation must not cancel the future for the other callers.
         self.outcomes.set_running_or_notify_cancel()
+        # The future's result, for child processes. Another thread may have held the future's lock during the fork.
+        self.known_outcomes: list[Outcome] | None = None
         # Indexes of the records whose result the application has received or is waiting for.
         self.awaited: set[int] = set()
         # For each record that a job's handler has produced, where its error is reported.
@@ -101,18 +104,32 @@ class Delivery:
 
     def result(self) -> ProduceResult:
         """Returns the partition and the offset, or raises the record's error."""
-        if asyncio._get_running_loop() is self._batch.loop and not self._batch.outcomes.done():
+        if self._batch.process != os.getpid():
+            outcome = self._outcome_at_fork()
+        elif asyncio._get_running_loop() is self._batch.loop and not self._batch.outcomes.done():
             raise RuntimeError("with asyncio, await the delivery; result() would block the loop that writes it")
-        with self._waiting():
-            outcome = self._batch.outcomes.result()[self._index]
+        else:
+            with self._waiting():
+                outcome = self._batch.outcomes.result()[self._index]
         if isinstance(outcome, TidegateError):
             raise outcome
         return outcome
 
     def __await__(self) -> Generator[Any, None, ProduceResult]:
-        with self._waiting():
-            yield from asyncio.wrap_future(self._batch.outcomes).__await__()
+        if self._batch.process == os.getpid():
+            with self._waiting():
+                yield from asyncio.wrap_future(self._batch.outcomes).__await__()
         return self.result()
+
+    def _outcome_at_fork(self) -> Outcome:
+        """Returns the outcome in a child process, which cannot wait because only the parent receives the response."""
+        if self._batch.known_outcomes is not None:
+            return self._batch.known_outcomes[self._index]
+        detail = (
+            "the record was produced before the fork, so the parent process writes it and receives its result; "
+            "wait for the result in the parent, or call flush() before the fork"
+        )
+        return TidegateError("closed", detail, may_have_effect=True)
 
     @contextlib.contextmanager
     def _waiting(self) -> Iterator[None]:
@@ -290,7 +307,8 @@ class Producer:
             self._bytes -= batch.bytes
             self._pending.pop(batch, None)
             batch.records = []
-            batch.outcomes.set_result(list(outcomes))
+            batch.known_outcomes = list(outcomes)
+            batch.outcomes.set_result(batch.known_outcomes)
 
         # Log the error too, because the application may never make another call that would raise it.
         if unseen := [failure.error for failure in failures if failure.is_unseen()]:

@@ -73,6 +73,8 @@ fn metrics() -> String {
 fn default_of(name: &str, default: &str) -> String {
     let readable = tidegate_types::amount::readable(name, default);
     match (default, readable) {
+        // The definition has the default for one replica only.
+        _ if name == "min.insync.replicas" => "a majority of the replicas".to_owned(),
         ("", _) => "(empty)".to_owned(),
         (written, None) => format!("`{written}`"),
         (written, Some(readable)) => format!("`{written}` ({readable})"),
@@ -93,6 +95,7 @@ fn defaults_are_readable() {
         ("a.ms", "9223372036854775807", "`9223372036854775807` (never)"),
         ("a.count", "86400000", "`86400000`"),
         ("a", "", "(empty)"),
+        ("min.insync.replicas", "1", "a majority of the replicas"),
     ] {
         assert_eq!(default_of(name, default), shown);
     }

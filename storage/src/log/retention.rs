@@ -175,6 +175,17 @@ impl LogReader {
         let clock = &self.shared.clock;
         clock.needs_save(now) || self.shared.expired(log_end, high_watermark, policy, clock.time(now)).is_some()
     }
+
+    /// The log start offset that retention would leave; `None` if it would delete no segment.
+    pub fn start_after_retention(
+        &self,
+        log_end: Offset,
+        high_watermark: Offset,
+        policy: &RetentionPolicy,
+        now: Moment,
+    ) -> Option<Offset> {
+        Some(self.shared.expired(log_end, high_watermark, policy, self.shared.clock.time(now))?.start)
+    }
 }
 
 impl PartitionLog {

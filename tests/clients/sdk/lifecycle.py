@@ -138,6 +138,32 @@ class Records(Fixture):
         """))
         self.assertCountEqual(self.stored(), ["connected", "buffered", "os.fork", "fork", "forkserver", "parent"])
 
+    def test_a_child_process_does_not_wait_for_the_records_of_its_parent(self):
+        self.finish(self.start("""
+            import asyncio, os, signal, sys, threading, tidegate, unittest
+            tg = tidegate.Tidegate(URL)
+            written = tg.produce(NAME, "written")
+            written.result()
+            # Block the client's thread, so that the next record is still pending at the fork.
+            has_forked = threading.Event()
+            tg._background().loop.call_soon_threadsafe(has_forked.wait)
+            pending = tg.produce(NAME, "pending")
+            async def wait(delivery):
+                return await delivery
+            if (child := os.fork()) == 0:
+                signal.alarm(20)
+                for result in [lambda it: it.result(), lambda it: asyncio.run(wait(it))]:
+                    assert result(written)["offset"] == 0
+                    with unittest.TestCase().assertRaisesRegex(tidegate.TidegateError, "parent process") as raised:
+                        result(pending)
+                    assert raised.exception.may_have_effect
+                sys.exit()
+            has_forked.set()
+            assert (status := os.waitpid(child, 0)[1]) == 0, status
+            assert pending.result()["offset"] == 1
+        """))
+        self.assertEqual(self.stored(), ["written", "pending"])
+
     def test_gevent_sees_no_event_loop(self):
         self.tg.api.ensure_queue(self.name, {"topics": [self.name], "filter": "value == 0"})
         self.finish(self.start("""

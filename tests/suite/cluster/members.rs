@@ -36,9 +36,11 @@ fn one_voter_grows_to_five_and_shrinks() {
             .all(|partition| !partition["replicas"].as_array().unwrap().contains(&json!(3)))
     );
     assert!(command(&nodes, 4, "cluster status").1.ends_with("topics with fewer replicas than the default: t"));
-    assert!(
-        command(&nodes, 4, "cluster health").1.contains("warning: topics with fewer replicas than the default: t;")
-    );
+    // `--exit-when-healthy` runs the same loop as `--watch`.
+    for words in ["cluster health", "cluster health --exit-when-healthy --timeout 20s"] {
+        let said = command(&nodes, 4, words).1;
+        assert!(said.contains("warning: topics with fewer replicas than the default: t;"), "{said}");
+    }
     http::await_metric(nodes.at.client(4), "tidegate_cluster_topics_below_default_replication", 1).unwrap();
 
     for (node, words) in [(3, "no other node can take its place"), (4, "move them to other nodes first")] {

@@ -72,6 +72,26 @@ fn a_restore_gives_a_queue_no_further_permissions() {
     assert_eq!(Queue::named(&new.admin, "q").must("GET", "", &NULL)["runs_as"], "User:ann");
 }
 
+/// The producer chooses partitions as the default partitioner would not, and moves each key to the other old partition.
+#[test]
+fn keys_keep_their_order_across_added_partitions_and_a_restore() {
+    let node = Guarded::start(&[]).unwrap();
+    node.admin.must("PUT", "/v1/topics/t", &json!({"partitions": 2})).unwrap();
+    let write = |round: u32| {
+        let record = |key: u32| json!({"key": key.to_string(), "partition": (key + round) % 2, "value": round});
+        produce(&node.admin, &(0..20).map(record).collect());
+    };
+    write(0);
+    node.admin.must("PATCH", "/v1/topics/t", &json!({"partitions": 3})).unwrap();
+    write(1);
+
+    let (_folder, new) = restored(&node, |_| {});
+    for admin in [&node.admin, &new.admin] {
+        let first_of_each_key = Queue::create(admin, "q", &json!({"order": "key"})).ready();
+        assert_eq!(values(&first_of_each_key), json!(vec![0; 20]));
+    }
+}
+
 /// Makes a backup, lets `more` change its folder, and restores it on a new node.
 fn restored(node: &Guarded, more: impl FnOnce(&str)) -> (tempfile::TempDir, Guarded) {
     let folder = tempfile::tempdir().unwrap();
@@ -147,6 +167,8 @@ fn a_restored_queue_waits_for_its_headers() {
     let messages = backup(&new, &["restore", &path]);
     let queue = Queue::named(&new.admin, "q");
     assert_eq!(queue.must("GET", "", &NULL)["paused"], true);
+    assert!(messages.contains("not restored: the push headers of queue q"), "{messages}");
+    assert!(messages.contains("before you resume the queue, set them"), "{messages}");
     let names = std::mem::replace(&mut expected["header_names"], json!([]));
     assert_eq!(queue.must("GET", "", &NULL)["push"], expected);
 

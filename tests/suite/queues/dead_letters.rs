@@ -1,6 +1,7 @@
 //! Dead letters, and records that their topic has deleted.
 
 use serde_json::json;
+use tidegate_tests::guarded::{Caller, Guarded};
 use tidegate_tests::wait;
 
 use super::{NULL, Queue, fill, header, produce, start, values};
@@ -135,10 +136,28 @@ fn a_paused_queue_writes_no_dead_letters() {
     paused.until(&json!({"dead": 1}));
 }
 
-/// The trim deletes one committed record, five aborted ones and their transaction marker.
 #[test]
-fn aborted_records_do_not_count_as_lost() {
-    let node = start();
+fn aborted_records_do_not_count_as_lost_in_a_trim() {
+    lose_aborted_records(&start(), |admin| {
+        admin.must("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 7})).unwrap();
+    });
+}
+
+#[test]
+fn aborted_records_do_not_count_as_lost_to_retention() {
+    let node = Guarded::start(&["--set", "log.retention.check.interval.ms=100"]).unwrap();
+    node.admin.must("PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap();
+    lose_aborted_records(&node, |admin| {
+        admin.must("PATCH", "/v1/topics/t", &json!({"config": {"retention.ms": "1", "queue.hold.ms": "0"}})).unwrap();
+        wait::until("retention has deleted the records", || {
+            admin.must("GET", "/v1/topics/t/partitions/0/offsets", &NULL).unwrap()["earliest_offset"] == 7
+        });
+        admin.must("PATCH", "/v1/topics/t", &json!({"config": {"retention.ms": "-1"}})).unwrap();
+    });
+}
+
+/// `delete` deletes one committed record, five aborted ones and their transaction marker.
+fn lose_aborted_records(node: &Guarded, delete: impl FnOnce(&Caller)) {
     let queue = Queue::create(&node.admin, "q", &json!({"paused": true}));
     fill(&node.admin, 1);
     queue.until(&json!({"unread": 1}));
@@ -151,7 +170,7 @@ fn aborted_records_do_not_count_as_lost() {
     wait::until("the marker is written", || {
         node.admin.must("GET", "/v1/topics/t/partitions/0/offsets", &NULL).unwrap()["latest_offset"] == 7
     });
-    node.admin.must("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 7})).unwrap();
+    delete(&node.admin);
 
     produce(&node.admin, &json!([{"value": "kept"}]));
     queue.must("PATCH", "", &json!({"paused": false}));

@@ -177,6 +177,7 @@ fn secrets_are_not_shown() {
     ];
     assert_eq!(responses.each_ref().map(|response| response.status), [201, 200, 409, 409, 422, 422, 200, 200]);
     assert_eq!(responses[0].json()["push"]["header_names"], json!(["x-key"]));
+    assert_eq!(responses[2].json()["differences"][0]["pointer"], "/push/headers");
 
     queue.must("PATCH", "", &json!({"push": {"url": "http://127.0.0.1:7/private"}}));
     let trail = || node.admin.call("GET", "/v1/topics/__audit/partitions/0/records?offset=0", &NULL).unwrap().text();

@@ -186,6 +186,26 @@ fn attempts_of_a_receive_wait_together() {
     queue.until(&json!({"leased": 1, "ready": 2}));
 }
 
+/// A worker that stops repeats its receive without a wait. The first attempt must not get a record after that.
+#[test]
+fn a_retry_without_a_wait_ends_the_first_attempt() {
+    let node = start();
+    let queue = Queue::create(&node.admin, "q", &json!({}));
+    let receive = |body: &str| {
+        let request = Request::json("/v1/queues/q/receive", body).header("idempotency-key", "once");
+        node.admin.send(request).unwrap().json()["records"].take()
+    };
+
+    std::thread::scope(|scope| {
+        let first = scope.spawn(|| receive(r#"{"max_wait_ms":50000}"#));
+        queue.until(&json!({"waiting_workers": 1}));
+        assert_eq!(receive(r#"{"max_wait_ms":0}"#), json!([]));
+
+        fill(&node.admin, 1);
+        assert_eq!(first.join().unwrap(), json!([]));
+    });
+}
+
 /// The records fit into the caller's per-user memory limit, and their JSON does not.
 #[test]
 fn records_without_an_answer_go_back() {

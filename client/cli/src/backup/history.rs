@@ -53,7 +53,11 @@ pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
             removed.push(RemovedRecords { partition, tombstone_horizon, holes: joined(holes) });
         }
     }
-    TopicHistory { logs, removed }
+
+    // Partitions may have been added after the records were copied.
+    let mut earlier_partition_counts = topic.history.earlier_partition_counts.clone();
+    earlier_partition_counts.retain(|earlier| (earlier.partitions as usize) < topic.partitions.len());
+    TopicHistory { logs, removed, earlier_partition_counts }
 }
 
 /// Returns the offset ranges that are missing between the partition's files.

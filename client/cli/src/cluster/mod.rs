@@ -243,6 +243,7 @@ async fn watch(
     let mut ticks = interval(arguments.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut rows = 0;
+    let mut warned: Vec<Problem> = Vec::new();
     let watching = async {
         loop {
             ticks.tick().await;
@@ -255,9 +256,15 @@ async fn watch(
                 format!("{}  {}", time::shown(SystemClock::new().wall().millis()), health.line(style))
             };
             if output.is_screen() {
-                rows = output.redraw(rows, &line(output.style()))?;
+                // The warnings are part of the display, because the next redraw would overwrite standard error.
+                let warnings = health.warnings.iter().map(|warning| format!("\nwarning: {}", warning.detail));
+                rows = output.redraw(rows, &(line(output.style()) + String::from_iter(warnings).as_str()))?;
             } else {
                 output.item(&health, || line(output.style()))?;
+                for warning in health.warnings.iter().filter(|warning| !warned.contains(warning)) {
+                    output.warning(&warning.detail);
+                }
+                warned = health.warnings;
             }
             if health.healthy && arguments.exit_when_healthy {
                 return Ok(());

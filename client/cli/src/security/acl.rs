@@ -55,7 +55,8 @@ pub(crate) struct RuleArguments {
     /// User:NAME, Group:NAME, or User:* for all users
     #[arg(value_parser = principal)]
     principal: String,
-    /// Comma-separated: read, write, create, delete, alter, describe, describe_configs, alter_configs or all
+    /// Comma-separated: read, write, create, delete, alter, describe, describe_configs, alter_configs,
+    /// idempotent_write or all
     #[arg(value_parser = operations)]
     operations: Operations,
     /// topic:NAME, group:NAME, transactional_id:NAME or cluster. End the name with * to match a prefix
@@ -110,7 +111,7 @@ pub(crate) struct CheckArguments {
     /// User:NAME or Group:NAME
     #[arg(value_parser = principal)]
     principal: String,
-    /// read, write, create, delete, alter, describe, describe_configs or alter_configs
+    /// read, write, create, delete, alter, describe, describe_configs, alter_configs or idempotent_write
     #[arg(value_parser = operation)]
     operation: Operation,
     /// topic:NAME, group:NAME, transactional_id:NAME or cluster

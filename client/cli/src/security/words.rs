@@ -21,7 +21,8 @@ pub(super) fn api_name<T: DeserializeOwned>(text: &str) -> Option<T> {
 
 pub(super) fn operation(text: &str) -> Result<Operation, String> {
     api_name(text).ok_or_else(|| {
-        "an operation is read, write, create, delete, alter, describe, describe_configs, alter_configs or all"
+        "an operation is read, write, create, delete, alter, describe, describe_configs, alter_configs, \
+         idempotent_write or all"
             .to_owned()
     })
 }

@@ -51,6 +51,7 @@ pub(super) fn one_of_each() -> Vec<(Command, &'static str)> {
                 partition_count: 2,
                 added: vec![vec![node(1)]],
                 added_at: None,
+                ends: Vec::new(),
                 set: BTreeMap::from([text("segment.bytes", "1048576")]),
                 unset: BTreeSet::from(["retention.ms".to_owned()]),
             },

@@ -200,6 +200,8 @@ pub struct WorkReply {
     pub outcomes: Vec<Outcome>,
     pub grant: Grant,
     pub sources: SourceRefs,
+    /// Whether a retry without a wait has ended this request, which must then not wait again.
+    pub is_ended: bool,
 }
 
 /// Identifies a partition that a queue reads, so that a node can fetch its records.

@@ -260,11 +260,25 @@ impl HostedQueue {
         let wait = acquire.wait;
         match self.lease(Worker { sender, acquire, outcomes }) {
             None => Ok(CallResponse::Later { reply, at_most: READY_WAIT, otherwise }),
-            Some(_) if wait.is_zero() => Ok(CallResponse::Now(otherwise)),
+            Some(worker) if wait.is_zero() => {
+                self.end_waits(worker.acquire.request);
+                Ok(CallResponse::Now(otherwise))
+            }
             Some(worker) => {
                 self.workers.push_back(worker);
                 Ok(CallResponse::Later { reply, at_most: wait, otherwise })
             }
+        }
+    }
+
+    /// Ends the waiting attempts of a request. A worker that stops repeats its last request without a wait, to learn
+    /// whether it holds records. A record that was leased to an earlier attempt after that would lose a delivery.
+    fn end_waits(&mut self, request: u128) {
+        while let Some(place) = self.workers.iter().position(|worker| worker.acquire.request == request)
+            && let Some(Worker { sender, outcomes, .. }) = self.workers.remove(place)
+        {
+            let reply = Reply::Work(WorkReply { outcomes, is_ended: true, ..WorkReply::default() });
+            self.outbox.push(PendingReply { sender, reply });
         }
     }
 
@@ -301,7 +315,7 @@ impl HostedQueue {
 
         self.credentials.extend(worker.acquire.credential.map(|credential| (grant[0].receipt.lease, credential)));
         let sources = self.sources.references(&self.queue, grant.iter().map(|it| it.receipt.address.source));
-        let reply = Reply::Work(WorkReply { outcomes: worker.outcomes, grant, sources });
+        let reply = Reply::Work(WorkReply { outcomes: worker.outcomes, grant, sources, is_ended: false });
         self.outbox.push(PendingReply { sender: worker.sender, reply });
         None
     }

@@ -9,6 +9,8 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
+use super::growth::Growth;
+
 /// The number of deleted topics whose last leader epoch is remembered, so that a new topic with the same name can start
 /// above that epoch.
 const RETIRED_NAMES_MAX: usize = 1_000;
@@ -140,6 +142,8 @@ pub struct SavedHistory {
     pub logs: Vec<SourceLog>,
     /// Each partition's removed tombstones and missing offset ranges; see [`TopicHistory::removed`].
     pub removed: BTreeMap<PartitionIndex, Removed>,
+    /// The topic's earlier partition counts, with which a queue keeps the order of a key.
+    pub growth: Growth,
 }
 
 /// A metadata change that starts or finishes a topic's restore, or records that compaction removes tombstones.

@@ -13,7 +13,7 @@ use tidegate_types::{
 };
 
 use super::election::ElectionState;
-pub use super::growth::Growth;
+pub use super::growth::{EarlierCount, Growth};
 use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};

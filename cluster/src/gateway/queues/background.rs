@@ -71,11 +71,14 @@ impl Gateway {
             let work = async move { tokio::join!(node.scan_queue(&queue), node.write_dead_letters(&queue)) };
             Some(stop.run_until_cancelled_owned(work).map(drop).boxed())
         });
+
+        let node = Arc::new(self);
+        node.report_gaps_before_retention();
         let sweeps = async move {
             let mut ticks = interval(SWEEP_INTERVAL);
             loop {
                 ticks.tick().await;
-                self.broker.chunks().sweep();
+                node.broker.chunks().sweep();
             }
         };
         Box::pin(async {

@@ -1,11 +1,13 @@
-//! Tells queues which of their unread offsets have no record, before a trim deletes them.
+//! Tells queues which of their unread offsets have no record, before a trim or retention deletes them.
 //!
 //! A queue counts each unread offset that is deleted as a lost record. Afterwards, nobody can tell which of these
 //! offsets belonged to aborted transactions, to transaction markers or to compacted records.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use tidegate_machines::queues::calls::{QueueCall, Summary};
 use tidegate_model::log_state::PartitionRef;
@@ -22,6 +24,21 @@ const GAPS_MAX: usize = 10_000;
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Gateway {
+    /// Makes retention report gaps through this gateway, until the last reference to it is dropped.
+    pub(super) fn report_gaps_before_retention(self: &Arc<Self>) {
+        // A weak reference avoids a cycle, because the gateway holds the partitions.
+        let weak = Arc::downgrade(self);
+        self.broker.partitions().announce_losses(Box::new(move |of, start| {
+            let node = weak.upgrade();
+            let report = async move {
+                if let Some(node) = node {
+                    node.report_gaps(&of, start.get()).await;
+                }
+            };
+            report.boxed()
+        }));
+    }
+
     /// Reports the gaps below `before` to the queues that have not read that far. Errors are ignored, because they
     /// only make a queue count too many records as lost, and must not prevent the trim.
     pub(in crate::gateway) async fn report_gaps(&self, of: &PartitionRef, before: u64) {

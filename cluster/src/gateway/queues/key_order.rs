@@ -4,27 +4,56 @@
 //! the partition with its earlier records. The queue therefore reads a topic in stages, one for each partition count
 //! that the topic has had:
 //!
-//! 1. In each partition, it stops at the first record whose key belongs elsewhere under the stage's count.
-//! 2. At the first such stop, it looks up the end offsets of all partitions.
-//! 3. The next stage begins when each partition has either stopped or reached that offset.
+//! 1. It reads each partition up to the end offset that the partition had when further ones were added.
+//! 2. Producers learn of the new count late, so it continues in each partition, and stops at the first record whose key
+//!    belongs elsewhere under the stage's count.
+//! 3. At the first such stop, it looks up the end offsets of all partitions.
+//! 4. The next stage begins when each partition has either stopped or reached that offset.
 //!
-//! This assumes Kafka's default partitioner. With another one, partitions stop early and each stage ends at once.
-//! A key that two additions have moved away and back again cannot be told from one that has stayed, so its newest
-//! records can be read too early.
+//! The first step works with any partitioner. The others assume Kafka's default partitioner; with another one,
+//! partitions stop early and the stage ends at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use tidegate_machines::queues::calls::{PlannedSource, ScanPlan};
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::queues::SourceIndex;
+use tidegate_types::partitioner::partition_for_key;
 use tidegate_types::{Offset, PartitionIndex, TopicId};
 
 use crate::forward::LeaderWait;
 use crate::gateway::Gateway;
 
-/// The stages that are ending, by topic.
 #[derive(Debug, Default)]
-pub(super) struct KeyOrder(BTreeMap<TopicId, EndingStage>);
+pub(super) struct KeyOrder {
+    /// The topics whose stage has completed its first step.
+    past_addition: BTreeSet<TopicId>,
+    ending: BTreeMap<TopicId, EndingStage>,
+}
+
+/// A stage of one partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stage {
+    partition: PartitionIndex,
+    partition_count: u32,
+    /// The partition's end offset when partitions were added.
+    pub(super) added_at: Offset,
+}
+
+impl Stage {
+    /// The stage in which the queue is reading a partition; `None` in the last stage, which never ends.
+    pub(super) fn of(topic: &Topic, plan: &ScanPlan, planned: &PlannedSource) -> Option<Self> {
+        let partition = planned.source.of.partition;
+        let partition_count = stage_of(topic, plan).filter(|_| !planned.source.has_dead_letters)?;
+        Some(Self { partition, partition_count, added_at: topic.growth.end(partition_count, partition) })
+    }
+
+    /// Whether this record belongs to a later stage.
+    pub(super) fn excludes(self, offset: Offset, key: &[u8]) -> bool {
+        offset >= self.added_at && partition_for_key(key, self.partition_count) != self.partition
+    }
+}
 
 #[derive(Debug, Default)]
 struct EndingStage {
@@ -34,48 +63,72 @@ struct EndingStage {
 }
 
 /// The partition count of the stage that the queue is reading; `None` in the last stage, which never ends.
-pub(super) fn stage_of(topic: &Topic, plan: &ScanPlan) -> Option<u32> {
+fn stage_of(topic: &Topic, plan: &ScanPlan) -> Option<u32> {
     let count = plan.partition_counts.get(&topic.id).copied().or(topic.growth.first());
     count.filter(|count| *count < topic.partition_count())
 }
 
 impl KeyOrder {
+    /// Returns those of `topics` whose stage is in its first step. `readable_end` is a partition's end, if it is known.
+    pub(super) fn before_addition(
+        &mut self,
+        topics: impl Iterator<Item = Arc<Topic>>,
+        plan: &ScanPlan,
+        readable_end: impl Fn(SourceIndex) -> Option<Offset>,
+    ) -> BTreeMap<TopicId, Arc<Topic>> {
+        let mut behind = BTreeMap::new();
+        for topic in topics.filter(|topic| stage_of(topic, plan).is_some()) {
+            if self.past_addition.contains(&topic.id) {
+                continue;
+            }
+
+            // A truncated log may end before the offset at which partitions were added.
+            let has_arrived = |planned: &&PlannedSource| {
+                let added_at = Stage::of(&topic, plan, planned).map_or(Offset::ZERO, |stage| stage.added_at);
+                let end = readable_end(planned.index).map_or(added_at, |end| end.min(added_at));
+                planned.first_unread.is_none_or(|first| first >= end)
+            };
+            if sources_of(plan, topic.id).filter(has_arrived).count() >= topic.partitions.len() {
+                self.past_addition.insert(topic.id);
+            } else {
+                behind.insert(topic.id, topic);
+            }
+        }
+        behind
+    }
+
     pub(super) fn stop(&mut self, planned: &PlannedSource, offset: Offset) {
-        let Self(stages) = self;
-        stages.entry(planned.source.of.id).or_default().stopped_at.insert(planned.index, offset);
+        self.ending.entry(planned.source.of.id).or_default().stopped_at.insert(planned.index, offset);
     }
 
     /// Whether the next record of this partition must wait for the next stage.
     pub(super) fn has_stopped(&self, planned: &PlannedSource) -> bool {
-        let Self(stages) = self;
-        let stop = stages.get(&planned.source.of.id).and_then(|stage| stage.stopped_at.get(&planned.index));
+        let stop = self.ending.get(&planned.source.of.id).and_then(|stage| stage.stopped_at.get(&planned.index));
         stop.is_some_and(|offset| planned.first_unread == Some(*offset))
     }
 
     /// Whether a stage cannot end until the lookup of its end offsets is retried.
     pub(super) fn lacks_ends(&self) -> bool {
-        let Self(stages) = self;
-        stages.values().any(|stage| stage.ends.is_empty())
+        self.ending.values().any(|stage| stage.ends.is_empty())
     }
 
     /// Returns the topics whose stage has ended, each with the partition count of its next stage.
     pub(super) async fn next_stages(&mut self, node: &Gateway, plan: &ScanPlan) -> BTreeMap<TopicId, u32> {
         let mut next = BTreeMap::new();
-        for id in Vec::from_iter(self.0.keys().copied()) {
-            let sources = plan.sources.iter().filter(|it| it.source.of.id == id && !it.source.has_dead_letters);
-            let sources = Vec::from_iter(sources);
+        for id in Vec::from_iter(self.ending.keys().copied()) {
+            let sources = Vec::from_iter(sources_of(plan, id));
             let Some(topic) = sources.first().and_then(|first| node.topic_of(&first.source.of).ok()) else { continue };
 
             // A partition without a leader is not in the plan.
             if sources.len() < topic.partitions.len() {
                 continue;
             }
-            if let Some(stage) = self.0.get_mut(&id).filter(|stage| stage.ends.is_empty()) {
+            if let Some(stage) = self.ending.get_mut(&id).filter(|stage| stage.ends.is_empty()) {
                 stage.ends = end_offsets(node, &topic).await.unwrap_or_default();
             }
 
             let has_reached_end = |planned: &PlannedSource| {
-                let end = self.0[&id].ends.get(&planned.source.of.partition);
+                let end = self.ending[&id].ends.get(&planned.source.of.partition);
                 end.is_some_and(|end| planned.first_unread.is_none_or(|first| first >= *end))
             };
             if sources.iter().all(|planned| self.has_stopped(planned) || has_reached_end(planned)) {
@@ -85,6 +138,10 @@ impl KeyOrder {
         }
         next
     }
+}
+
+fn sources_of(plan: &ScanPlan, topic: TopicId) -> impl Iterator<Item = &PlannedSource> {
+    plan.sources.iter().filter(move |planned| planned.source.of.id == topic && !planned.source.has_dead_letters)
 }
 
 async fn end_offsets(node: &Gateway, topic: &Topic) -> Option<BTreeMap<PartitionIndex, Offset>> {

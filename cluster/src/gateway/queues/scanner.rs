@@ -15,14 +15,13 @@ use tidegate_model::metadata::queue::{Order, QueueDefinition, Start};
 use tidegate_model::queues::{DeadReason, Priority, Scan, ScannedRecord, SourceIndex};
 use tidegate_model::security::Direction;
 use tidegate_model::security::quota::QuotaWait;
-use tidegate_types::partitioner::partition_for_key;
 use tidegate_types::record::schedule::Schedule;
-use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp};
+use tidegate_types::{LeaderEpoch, Offset, Record, Timestamp, TopicId};
 use tokio::time::{Instant, timeout};
 
 use super::background::{ERROR_PAUSE, StallReport, WORK_WAIT};
 use super::key_hash;
-use super::key_order::{KeyOrder, stage_of};
+use super::key_order::{KeyOrder, Stage};
 use super::read::{end_since, header, text_header};
 use crate::StallCause;
 use crate::expression::Expression;
@@ -95,8 +94,8 @@ struct Read {
     planned: PlannedSource,
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
-    /// If set, the scan stops at the first key that belongs to another partition under this partition count.
-    stage: Option<u32>,
+    /// If set, the scan stops at the first record that belongs to a later stage.
+    stage: Option<Stage>,
     chunk: Arc<Chunk>,
     /// Counts the records in `chunk` against the memory limit until they are filtered, even if the cache evicts them
     /// first.
@@ -322,6 +321,13 @@ impl Scanner<'_> {
 
         self.unchecked.extend(unread.iter().map(|(planned, _)| planned.index));
 
+        let before_addition = self.topics_before_addition(plan);
+        unread.retain_mut(|(planned, offsets)| {
+            let stage = before_addition.get(&planned.source.of.id).and_then(|topic| Stage::of(topic, plan, planned));
+            offsets.end = stage.map_or(offsets.end, |stage| stage.added_at.min(offsets.end));
+            !offsets.is_empty()
+        });
+
         let needs_quota = self.filter.is_some() && !unread.is_empty();
         self.is_throttled = needs_quota
             && (Instant::now() < self.resumes_at
@@ -349,6 +355,15 @@ impl Scanner<'_> {
         }
         results.scans = self.scans_of(all).await;
         results
+    }
+
+    /// The topics in which the queue must first read all records from before partitions were added.
+    fn topics_before_addition(&mut self, plan: &ScanPlan) -> BTreeMap<TopicId, Arc<Topic>> {
+        let settings = &self.queue.settings;
+        let names = settings.topics.iter().filter(|_| settings.rules.order == Order::Key);
+        let topics = names.filter_map(|name| self.node.broker.topic(name.as_str()).ok());
+        let readable_end = |index| Some(self.logs.get(&index)?.log.readable().ok()?.end);
+        self.key_order.before_addition(topics, plan, readable_end)
     }
 
     /// Filters the records that were read, and returns the scans that make progress.
@@ -403,7 +418,7 @@ impl Scanner<'_> {
         let Some(chunk) = chunk.unwrap_or(Err(Error::LeaderUnavailable))? else { return Ok(None) };
         let offsets = offsets.start..offsets.end.min(chunk.offsets.end);
         let memory = self.owner.limit(LimitKind::Queues).admit(if self.filter.is_some() { chunk.bytes } else { 0 })?;
-        let stage = stage_of(&topic, plan).filter(|_| !planned.source.has_dead_letters);
+        let stage = Stage::of(&topic, plan, planned);
         Ok(Some(Read { topic, planned: planned.clone(), offsets, epoch, stage, chunk, _memory: memory }))
     }
 
@@ -462,7 +477,7 @@ impl Classifier {
                 scan.offsets.end = record.offset;
                 break;
             }
-            let has_moved = |(key, count)| partition_for_key(key, count) != read.planned.source.of.partition;
+            let has_moved = |(key, stage): (&[u8], Stage)| stage.excludes(record.offset, key);
             match self.record(read, &record) {
                 Some(scanned) if scanned.key.is_some() && record.key.zip(read.stage).is_some_and(has_moved) => {
                     scan.offsets.end = record.offset;

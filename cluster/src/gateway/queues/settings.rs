@@ -194,23 +194,61 @@ fn check(settings: &QueueSettings) -> Result<(), Error> {
 
 /// Lists the settings whose actual values differ from the requested ones.
 pub(super) fn differences(wanted: &QueueSettings, actual: &QueueSettings) -> Vec<Difference> {
-    let pairs = fields(wanted).into_iter().zip(fields(actual)).filter(|(wanted, actual)| wanted != actual);
-    let text = |mut value: Value| {
-        // The values of a push's headers are secret.
-        value.as_object_mut().map(|push| push.remove("headers"));
-        value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-    };
-    let difference = |((pointer, wanted), (_, actual)): ((&str, Value), (&str, Value))| Difference {
-        pointer: pointer.to_owned(),
-        wanted: text(wanted),
-        // A URL can contain a secret.
-        actual: if pointer == "/push" && !actual.is_null() { "another endpoint".to_owned() } else { text(actual) },
-    };
-    pairs.map(difference).collect()
+    let mut found = Vec::from_iter(differing(fields(wanted), fields(actual)));
+    match (&wanted.push, &actual.push) {
+        (Some(wanted), Some(actual)) => {
+            found.extend(secret_difference(wanted, actual));
+            found.extend(differing(push_fields(wanted), push_fields(actual)));
+        }
+        (Some(_), None) => found.push(difference("/push", "an endpoint", "null")),
+        (None, Some(_)) => found.push(difference("/push", "null", "an endpoint")),
+        (None, None) => {}
+    }
+    found
 }
 
-fn fields(settings: &QueueSettings) -> [(&'static str, Value); 12] {
-    let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push } = settings;
+fn difference(pointer: &str, wanted: &str, actual: &str) -> Difference {
+    Difference { pointer: pointer.to_owned(), wanted: wanted.to_owned(), actual: actual.to_owned() }
+}
+
+fn differing<const N: usize>(
+    wanted: [(&'static str, Value); N],
+    actual: [(&'static str, Value); N],
+) -> impl Iterator<Item = Difference> {
+    let pairs = wanted.into_iter().zip(actual).filter(|(wanted, actual)| wanted != actual);
+    pairs.map(|((pointer, wanted), (_, actual))| difference(pointer, &text_of(&wanted), &text_of(&actual)))
+}
+
+fn text_of(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Reports a different URL or different headers without their values, which can be secret. Headers belong to their
+/// URL, so they are compared only if the URL is the same.
+fn secret_difference(wanted: &Push, actual: &Push) -> Option<Difference> {
+    if wanted.url != actual.url {
+        return Some(difference("/push/url", "the URL in the request", "another URL"));
+    }
+    let has_same_names = wanted.headers.0.keys().eq(actual.headers.0.keys());
+    let other = if has_same_names { "a set with other values" } else { "a set with other names" };
+    (wanted.headers != actual.headers).then(|| difference("/push/headers", "the headers in the request", other))
+}
+
+fn push_fields(push: &Push) -> [(&'static str, Value); 6] {
+    let Push { url: _, headers: _, concurrency, max_records, timeout_ms, format, disable_after_ms, attempts_topic } =
+        push;
+    [
+        ("/push/concurrency", json!(concurrency)),
+        ("/push/max_records", json!(max_records)),
+        ("/push/timeout_ms", json!(timeout_ms)),
+        ("/push/format", json!(format)),
+        ("/push/disable_after_ms", json!(disable_after_ms)),
+        ("/push/attempts_topic", json!(attempts_topic)),
+    ]
+}
+
+fn fields(settings: &QueueSettings) -> [(&'static str, Value); 11] {
+    let QueueSettings { topics, filter, lease_ms, dead_letter_topic, rules, push: _ } = settings;
     let QueueRules { order, max_deliveries, backoff, on_expiry, is_paused } = rules;
     [
         ("/topics", json!(topics)),
@@ -224,7 +262,6 @@ fn fields(settings: &QueueSettings) -> [(&'static str, Value); 12] {
         ("/on_expiry", json!(on_expiry)),
         ("/paused", json!(is_paused)),
         ("/dead_letter_topic", json!(dead_letter_topic)),
-        ("/push", json!(push)),
     ]
 }
 

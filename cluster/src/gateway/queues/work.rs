@@ -264,7 +264,7 @@ impl Gateway {
             // If records were granted but none is delivered, all of them have been deleted.
             empty_grants += usize::from(is_granted);
             let is_over = (!is_granted || empty_grants >= EMPTY_GRANTS_MAX) && Instant::now() >= deadline;
-            if !received.jobs.is_empty() || self.is_draining() || is_over {
+            if !received.jobs.is_empty() || self.is_draining() || is_over || work_reply.is_ended {
                 return Ok(received);
             }
         }

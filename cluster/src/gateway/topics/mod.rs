@@ -16,7 +16,7 @@ use tidegate_model::metadata::command::{Command, CommandRejection};
 use tidegate_model::metadata::image::{MetadataImage, Topic};
 use tidegate_model::security::principal::Principal;
 use tidegate_model::security::{Operation, Resource};
-use tidegate_types::{NodeId, PartitionIndex, TopicId, TopicName, json_pointer, limits, topic_config};
+use tidegate_types::{NodeId, Offset, PartitionIndex, TopicId, TopicName, json_pointer, limits, topic_config};
 use uuid::Uuid;
 
 use super::Gateway;
@@ -170,7 +170,8 @@ impl Gateway {
         change: TopicChange,
         chosen: Option<Assignments>,
     ) -> Result<Arc<Topic>, Error> {
-        let (command, _planned) = self.prepare_change(name, change, chosen)?;
+        let ends = self.ends_before_addition(name, &change).await;
+        let (command, _planned) = self.prepare_change(name, change, chosen, ends)?;
         match self.broker.propose(command).await? {
             Ok(version) => {
                 self.broker.spread(version).await;
@@ -217,7 +218,19 @@ impl Gateway {
         change: TopicChange,
         chosen: Option<Assignments>,
     ) -> Result<(), Error> {
-        self.prepare_change(name, change, chosen).map(drop)
+        self.prepare_change(name, change, chosen, Vec::new()).map(drop)
+    }
+
+    /// The end offsets of a topic's partitions, if `change` adds further ones. An end that cannot be looked up is zero,
+    /// because an unavailable partition must not prevent the change.
+    async fn ends_before_addition(&self, name: &str, change: &TopicChange) -> Vec<Offset> {
+        let topic = self.authorize_change(name, change).and_then(|()| self.topic(name)).ok();
+        let Some(topic) = topic.filter(|topic| change.partitions > Some(topic.partition_count())) else {
+            return Vec::new();
+        };
+
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Brief).await;
+        topic.partition_names().map(|name| logs.get(&name).map_or(Offset::ZERO, |log| log.high_watermark)).collect()
     }
 
     fn prepare_change(
@@ -225,6 +238,7 @@ impl Gateway {
         name: &str,
         change: TopicChange,
         chosen: Option<Assignments>,
+        ends: Vec<Offset>,
     ) -> Result<(Command, PlannedPartitions<'_>), Error> {
         self.authorize_change(name, &change)?;
         let topic = self.topic(name)?;
@@ -237,7 +251,7 @@ impl Gateway {
         let added = chosen.unwrap_or_else(|| self.place_replicas(Some(topic.id), count, topic.replication_factor));
         let planned = self.plan_replicas(&added, topic.owner.as_ref())?;
         let added_at = (!added.is_empty()).then(|| self.clock().bounds());
-        Ok((Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }, planned))
+        Ok((Command::AlterTopic { id: topic.id, partition_count, added, added_at, ends, set, unset }, planned))
     }
 
     /// Chooses the nodes for the replicas of `count` new partitions. `topic` is `None` for a new topic.

@@ -10,7 +10,7 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::LogState;
 use tidegate_model::metadata::command::Command;
 use tidegate_model::metadata::history::{HistoryChange, SavedHistory, SourceLog, SourcePartition};
-use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::image::{EarlierCount, Topic};
 use tidegate_model::security::{AccountChange, AccountEntry, Accounts, ImportPart, Operation, Resource};
 use tidegate_types::limits::PARTITIONS_PER_TOPIC_MAX;
 use tidegate_types::{Offset, TopicId};
@@ -69,7 +69,7 @@ impl Gateway {
             let start = states.get(partition.get() as usize).map_or(Offset::ZERO, |log| log.log_start);
             removed.holes.retain(|hole| hole.end > start);
         }
-        Ok(SavedHistory { logs, removed })
+        Ok(SavedHistory { logs, removed, growth: topic.growth.clone() })
     }
 
     /// Starts a restore: creates the topic if it is missing, and closes it to clients until
@@ -122,6 +122,14 @@ impl Gateway {
             removed.tombstone_horizon = removed.tombstone_horizon.min(end);
             removed.holes.retain(|hole| hole.end <= end);
         }
+
+        let now = self.clock().bounds().latest;
+        let restored = |earlier: &EarlierCount| EarlierCount {
+            partitions: earlier.partitions,
+            until: earlier.until.min(now),
+            ends: earlier.ends.iter().zip(&states).map(|(end, log)| log.high_watermark.min(*end)).collect(),
+        };
+        saved.growth = saved.growth.counts().iter().map(restored).collect();
         self.alter_history(&topic, HistoryChange::FinishRestore(saved)).await
     }
 
@@ -196,6 +204,15 @@ fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
              entries, {count} partitions per entry, and {EPOCHS_MAX} leader epochs per partition"
         );
         return Err(violation("/logs", "out-of-range", detail));
+    }
+
+    if !saved.growth.is_valid(topic.partition_count()) {
+        let detail = format!(
+            "cannot finish the restore: the earlier partition counts must be ascending and between 1 and {}, with at \
+             most one end offset for each partition",
+            count - 1
+        );
+        return Err(violation("/earlier_partition_counts", "out-of-range", detail));
     }
 
     let mut holes = 0;

@@ -11,7 +11,8 @@ use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
 use tidegate_cluster::NewTopic;
 use tidegate_model::metadata::history::{EpochEnd, Removed, SavedHistory, SourceLog, SourcePartition};
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use tidegate_model::metadata::image::EarlierCount;
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -131,6 +132,23 @@ struct TopicHistory {
     logs: Vec<HistoryLog>,
     /// The partitions that have missing offset ranges, or from which compaction has removed tombstones.
     removed: Vec<RemovedRecords>,
+    /// The partition counts that the topic had before partitions were added, oldest first. A queue needs them to keep
+    /// the order of a key.
+    #[serde(default)]
+    #[schema(required = false)]
+    earlier_partition_counts: Vec<EarlierPartitionCount>,
+}
+
+/// A partition count that a topic had until partitions were added.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"partitions": 2, "until": 1_767_225_600_000_i64, "end_offsets": [500, 480]}))]
+struct EarlierPartitionCount {
+    /// Number of partitions.
+    partitions: u32,
+    /// When partitions were added, in ms since 1970.
+    until: i64,
+    /// The end offset of each partition shortly before that time. It is 0 or missing if it is not known.
+    end_offsets: Vec<u64>,
 }
 
 /// One incarnation of a topic, from its creation to its deletion.
@@ -215,7 +233,16 @@ impl From<&SavedHistory> for TopicHistory {
                 .map(|hole| HistoryHole { from_offset: hole.start.get(), to_offset: hole.end.get() })
                 .collect(),
         });
-        Self { logs: saved.logs.iter().map(log).collect(), removed: removed.collect() }
+        let counts = saved.growth.counts().iter().map(|earlier| EarlierPartitionCount {
+            partitions: earlier.partitions,
+            until: earlier.until.millis(),
+            end_offsets: earlier.ends.iter().map(|end| end.get()).collect(),
+        });
+        Self {
+            logs: saved.logs.iter().map(log).collect(),
+            removed: removed.collect(),
+            earlier_partition_counts: counts.collect(),
+        }
     }
 }
 
@@ -243,6 +270,11 @@ impl From<&TopicHistory> for SavedHistory {
                 Removed { tombstone_horizon: offset(removed.tombstone_horizon), last_tombstone: None, holes },
             )
         });
-        Self { logs: history.logs.iter().map(log).collect(), removed: removed.collect() }
+        let counts = history.earlier_partition_counts.iter().map(|earlier| EarlierCount {
+            partitions: earlier.partitions,
+            until: Timestamp::from_millis(earlier.until),
+            ends: earlier.end_offsets.iter().copied().map(offset).collect(),
+        });
+        Self { logs: history.logs.iter().map(log).collect(), removed: removed.collect(), growth: counts.collect() }
     }
 }

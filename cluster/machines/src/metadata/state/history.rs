@@ -58,6 +58,9 @@ impl MetadataState {
                 for (partition, removed) in &saved.removed {
                     history.raise_horizon(*partition, removed.tombstone_horizon).holes.clone_from(&removed.holes);
                 }
+                if saved.growth.first().is_some() {
+                    topic.growth.clone_from(&saved.growth);
+                }
             }
             HistoryChange::FinishRestore(_) => {}
             HistoryChange::RemoveTombstones { partition, last } => history.remove_tombstones(*partition, *last),

@@ -22,7 +22,7 @@ use tidegate_model::security::principal::Principal;
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::cluster_config::ControllerConfig;
 use tidegate_types::time::TimeBounds;
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicName, cluster_config};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Offset, Timestamp, TopicId, TopicName, cluster_config};
 
 use super::election::Effect;
 use super::records::{self, ClusterRecord, ProducerRecord};
@@ -118,8 +118,8 @@ impl MetadataState {
             }
             Cmd::AlterHistory { id, change } => changes.add(self.alter_history(*id, change)?),
             Cmd::AgeLeaderEpochs { now } => self.age_leader_epochs(*now, changes),
-            Cmd::AlterTopic { id, partition_count, added, added_at, set, unset } => {
-                self.alter_topic(*id, *partition_count, (added, *added_at), (set, unset))?;
+            Cmd::AlterTopic { id, partition_count, added, added_at, ends, set, unset } => {
+                self.alter_topic(*id, *partition_count, (added, *added_at, ends), (set, unset))?;
                 self.settle_topic(*id, changes, |_, _, _| None);
                 changes.add(MetadataKey::Topic(*id));
             }
@@ -308,7 +308,7 @@ impl MetadataState {
         &mut self,
         id: TopicId,
         partition_count: u32,
-        (added, added_at): (&[Vec<NodeId>], Option<TimeBounds>),
+        (added, added_at, ends): (&[Vec<NodeId>], Option<TimeBounds>, &[Offset]),
         (set, unset): (&BTreeMap<String, String>, &BTreeSet<String>),
     ) -> Result<(), CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
@@ -322,7 +322,7 @@ impl MetadataState {
             self.check_growth_of_queues(&topic, added.len())?;
             topic.partitions.extend(self.new_partitions(added, &topic)?);
             if let Some(now) = added_at {
-                topic.growth.note(partition_count, now);
+                topic.growth.note(partition_count, now, ends.to_vec());
             }
         }
         self.put_topic(Arc::new(topic));

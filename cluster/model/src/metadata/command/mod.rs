@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::time::TimeBounds;
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
 pub use self::rejection::CommandRejection;
@@ -101,6 +101,9 @@ pub enum Command {
         /// When the partitions are added; `None` if there are no new partitions.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         added_at: Option<TimeBounds>,
+        /// The end offset of each existing partition shortly before new ones are added.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        ends: Vec<Offset>,
         /// Configs to set.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         set: BTreeMap<String, String>,

@@ -68,6 +68,7 @@ fn alter(id: u8, partition_count: u32, added: &[&[u64]], set: &[(&str, &str)], u
         partition_count,
         added: added.iter().map(|replicas| replicas.iter().copied().map(node).collect()).collect(),
         added_at: None,
+        ends: Vec::new(),
         set: set.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         unset: unset.iter().map(|name| (*name).to_owned()).collect(),
     }
@@ -378,6 +379,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                     partition_count,
                     added: nodes(ids),
                     added_at: Some(TimeBounds { earliest: now, latest: now }),
+                    ends: Vec::new(),
                     set: BTreeMap::from([(set.to_owned(), value.to_string())]),
                     unset: BTreeSet::from([unset.to_owned()]),
                 }
