@@ -76,3 +76,17 @@ test('the overview shows a dead node, a stuck group, a blocking transaction and 
   await expect(page.locator('canvas')).toHaveCount(2, { timeout: 4_000 });
   expect((await response.json()).samples.length).toBeGreaterThan(4);
 });
+
+test('the overview warns of a queue whose coordinator does not respond, unless the queue is new', async ({ page }) => {
+  await page.route(/\/v1\/queues\?/, (route) => {
+    const items = [
+      { name: 'old', topics: [], created_at: 0 },
+      { name: 'new', topics: [], created_at: Date.now() },
+    ];
+    return route.fulfill({ json: { items } });
+  });
+  await page.goto(`${nodes.url}/console/`);
+  const alerts = page.getByRole('alert').filter({ hasText: '· No response' });
+  await expect(alerts).toHaveText([/^Queue old · No response/]);
+  await expect(alerts.getByRole('link', { name: 'Open the queue' })).toHaveAttribute('href', /\/queues\/old$/);
+});

@@ -89,3 +89,55 @@ fn a_worker_stops_without_its_reader() {
     let status = caller.must("GET", "/v1/queues/q", &Value::Null).unwrap()["status"].take();
     assert_eq!([&status["dead"], &status["dead_lettering"], &status["leased"]], [0, 0, 0], "{status}");
 }
+
+/// Failed jobs are dropped only with `--yes`. Moving them to a dead-letter topic needs no confirmation.
+#[test]
+fn dropping_failed_jobs_needs_confirmation() {
+    let (_data, node) = node();
+    let person = Person::new(Some(node.url()));
+    let caller = Caller::anonymous(node.address());
+    caller.must("PUT", "/v1/queues/q", &json!({"topics": ["orders"]})).unwrap();
+    assert_eq!(person.run(&["queue", "dead-letter", "q", "--failed"]).code, Some(0));
+
+    caller.must("PATCH", "/v1/queues/q", &json!({"dead_letter_topic": ""})).unwrap();
+    let ran = person.run(&["queue", "dead-letter", "q", "--failed"]);
+    assert!(ran.code == Some(1) && ran.stderr.contains("confirm with --yes"), "{}", ran.stderr);
+    assert_eq!(person.run(&["queue", "dead-letter", "q", "--failed", "--yes"]).code, Some(0));
+}
+
+/// A rejected change keeps the endpoint. An accepted one removes it, and leaves the queue paused or running as it was.
+#[test]
+fn a_rejected_change_keeps_the_push_endpoint() {
+    let (_data, node) = node();
+    let person = Person::new(Some(node.url()));
+    let caller = Caller::anonymous(node.address());
+    let endpoint = Endpoint::start(|_| Some((204, &[]))).unwrap();
+    for (name, paused) in [("running", false), ("paused", true)] {
+        let path = format!("/v1/queues/{name}");
+        let push = json!({"url": endpoint.url()});
+        let settings = json!({"topics": ["orders"], "filter": "1 == 2", "paused": paused, "push": push});
+        caller.must("PUT", &path, &settings).unwrap();
+        let state = || {
+            let queue = caller.must("GET", &path, &Value::Null).unwrap();
+            json!([queue["push"]["url"], queue["filter"], queue["paused"]])
+        };
+
+        assert_ne!(person.run(&["queue", "alter", name, "--no-push", "--filter", "bad("]).code, Some(0));
+        assert_eq!(state(), json!([endpoint.url(), "1 == 2", paused]));
+        assert_eq!(person.run(&["queue", "alter", name, "--no-push", "--filter", "1 == 1"]).code, Some(0));
+        assert_eq!(state(), json!([null, "1 == 1", paused]));
+    }
+    assert_eq!(endpoint.requests().len(), 0);
+}
+
+/// A secret that is mistaken for a file name does not appear in the error.
+#[test]
+fn an_unreadable_secret_file_is_not_named() {
+    let (_data, node) = node();
+    let person = Person::new(Some(node.url()));
+    for (flag, value) in [("--signing-secret-file", "whsec_bc123"), ("--push-header", "X-Key:@bc123")] {
+        let ran = person.run(&["queue", "alter", "q", "--push", "https://example.com/", flag, value]);
+        assert!(ran.stderr.contains(&format!("{flag}: cannot read")), "{}", ran.stderr);
+        assert!(!ran.stderr.contains("bc123"), "{}", ran.stderr);
+    }
+}

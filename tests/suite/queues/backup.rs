@@ -293,3 +293,31 @@ fn a_later_backup_keeps_the_state_in_a_deleted_topic() {
     backup(&node, &["restore", &path, "t"]);
     assert_eq!(values(&queue.ready()), json!([1]));
 }
+
+/// A restored queue that is still paused keeps the cancellations and dead letters of its operator.
+#[test]
+fn a_repeated_restore_keeps_what_an_operator_has_finished() {
+    let node = start();
+    fill(&node.admin, 1);
+    let cases =
+        [("cancelled", "/jobs/t-0@0/cancel", "totals/cancelled"), ("dead", "/failed/dead-letter", "dead_lettering")];
+    for (name, ..) in cases {
+        let queue = Queue::create(&node.admin, name, &json!({"backoff": {"first_ms": 3_600_000}}));
+        assert_eq!(queue.settle("nack", &queue.next()), "ok");
+        queue.must("PATCH", "", &json!({"paused": true}));
+    }
+
+    let (folder, new) = restored(&node, |_| {});
+    for (name, action, count) in cases {
+        let queue = Queue::named(&new.admin, name);
+        queue.until(&json!({"delayed": 1}));
+        queue.must("POST", action, &NULL);
+        queue.until(&json!({count: 1}));
+    }
+
+    let messages = backup(&new, &["restore", folder.path().to_str().unwrap()]);
+    for (name, ..) in cases {
+        assert!(messages.contains(&format!("queue {name} keeps its present state")), "{messages}");
+        Queue::named(&new.admin, name).until(&json!({"delayed": 0}));
+    }
+}

@@ -79,5 +79,8 @@ export const overview = {
   '{n} {n|dead letter|dead letters}': '{n} 条死信',
   'The queue no longer tries to deliver these records.': '队列不再尝试投递这些记录。',
   'Fix the cause of their errors, then redrive or discard them.': '请排除出错的原因，然后重新投递或丢弃它们。',
+  "The queue's coordinator is not responding, so the queue may not be delivering records.":
+    '该队列的协调者无响应，队列可能没有在投递记录。',
+  'If this persists, check that all nodes are running and can reach each other.': '若持续如此，请确认所有节点都在运行且网络互通。',
   'Show the dead letters': '查看死信',
 };

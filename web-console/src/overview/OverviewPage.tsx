@@ -44,7 +44,7 @@ export function OverviewPage() {
     ...(cluster.data ? [...clusterProblems(cluster.data), ...diskProblems(cluster.data, stats.data)] : []),
     ...groupProblems(groups.data ?? []),
     ...transactionProblems(transactions.data?.items ?? []),
-    ...queueProblems(queues.data ?? []),
+    ...queueProblems(queues.data ?? [], queues.dataUpdatedAt),
   ];
   const isHealthy = problems.length === 0 && [cluster, groups, queues, transactions].every((query) => query.data);
   return (

@@ -12,6 +12,8 @@ import type { Transaction } from '../transactions/open';
 const PROBLEMS_MAX = 2;
 /** A transaction that has been open for this long is reported. A busy topic always has a younger one. */
 const BLOCKING_MS = 30_000;
+/** A queue that is younger than this may have no status only because its coordinator has not loaded it yet. */
+const QUEUE_START_MS = 10_000;
 
 function firstOf(problems: HealthProblem[]): HealthProblem[] {
   const n = problems.length - PROBLEMS_MAX;
@@ -63,6 +65,16 @@ function stallProblem(queue: QueueDetail): HealthProblem {
   };
 }
 
+function noResponseProblem(queue: QueueDetail): HealthProblem {
+  return {
+    tone: 'warning',
+    title: `${t('Queue')} ${queue.name} · ${t('No response')}`,
+    reason: t("The queue's coordinator is not responding, so the queue may not be delivering records."),
+    next: t('If this persists, check that all nodes are running and can reach each other.'),
+    link: { label: t('Open the queue'), to: { to: '/queues/$queue', params: { queue: queue.name } } },
+  };
+}
+
 const deadIn = (queue: QueueDetail) => queue.status?.dead ?? 0;
 
 function deadLetterProblem(queue: QueueDetail): HealthProblem {
@@ -75,8 +87,13 @@ function deadLetterProblem(queue: QueueDetail): HealthProblem {
   };
 }
 
-export function queueProblems(queues: QueueDetail[]): HealthProblem[] {
+export function queueProblems(queues: QueueDetail[], nowMs: number): HealthProblem[] {
+  const unresponsive = queues.filter((queue) => !queue.status && nowMs - queue.created_at >= QUEUE_START_MS);
   const stalled = queues.filter((queue) => queue.status?.stalls.length);
   const withDeadLetters = queues.filter(deadIn).sort((a, b) => deadIn(b) - deadIn(a));
-  return [...firstOf(stalled.map(stallProblem)), ...firstOf(withDeadLetters.map(deadLetterProblem))];
+  return [
+    ...firstOf(unresponsive.map(noResponseProblem)),
+    ...firstOf(stalled.map(stallProblem)),
+    ...firstOf(withDeadLetters.map(deadLetterProblem)),
+  ];
 }

@@ -322,7 +322,7 @@ impl<'r> QueueRestore<'r> {
 
     /// Whether an existing queue appears to have been created by an interrupted restore and never used. Such a queue
     /// has the backed-up queue's settings but a different creation time. It is also paused, and has no acknowledged,
-    /// lost or leased records.
+    /// cancelled, dead-lettered, lost or leased records.
     async fn is_unused(&self, queue: &Queue, saved: &QueueBackup) -> Result<bool, Failure> {
         // A restore sets no headers, and a setting that the backup lacks has got its default.
         let present = queue.settings.push.clone().unwrap_or_default();
@@ -345,6 +345,13 @@ impl<'r> QueueRestore<'r> {
 
         // Describe the queue, because the queue list omits the status if the coordinator is slow.
         let status = self.retry.call(async || self.client.describe_queue(&queue.name).await).await?.status;
-        Ok(status.is_some_and(|it| it.totals.acknowledged == 0 && it.totals.lost == 0 && it.leased == 0))
+        let Some(status) = status else { return Ok(false) };
+
+        // An import also finishes the dead-lettering that was in progress during the backup. That must not keep an
+        // interrupted restore from continuing, so dead letters count only once one of the topics is available.
+        let is_available = queue.settings.topics.iter().flatten().any(|it| !self.closed.contains(&it.as_str()));
+        let has_dead_lettered = is_available && status.totals.dead + status.dead_lettering > 0;
+        let counts = [status.totals.acknowledged, status.totals.cancelled, status.totals.lost, status.leased];
+        Ok(counts == [0; 4] && !has_dead_lettered)
     }
 }

@@ -177,14 +177,18 @@ fn read_token(text: &str) -> Result<Secret, String> {
 /// standard input, because the rest of standard input may contain records to produce.
 pub(crate) fn lines(text: &str, flag: &str) -> Result<Vec<String>, String> {
     let Some(path) = text.strip_prefix('@') else { return Ok(vec![text.to_owned()]) };
-    let refuse = |error: std::io::Error| format!("{flag}: cannot read '{path}': {error}");
+    file_lines(path).map_err(|error| format!("{flag}: cannot read '{path}': {error}"))
+}
+
+/// Returns the non-empty lines of a file, or the first line of standard input for `-`. An error does not name the path.
+pub(crate) fn file_lines(path: &str) -> std::io::Result<Vec<String>> {
     if path == "-" {
         let mut line = String::new();
-        std::io::stdin().lock().take(FILE_BYTES_MAX).read_line(&mut line).map_err(refuse)?;
+        std::io::stdin().lock().take(FILE_BYTES_MAX).read_line(&mut line)?;
         return Ok(vec![line.trim().to_owned()]);
     }
-    let file = BufReader::new(File::open(path).map_err(refuse)?.take(FILE_BYTES_MAX));
-    let lines: Vec<String> = file.lines().collect::<Result<_, _>>().map_err(refuse)?;
+    let file = BufReader::new(File::open(path)?.take(FILE_BYTES_MAX));
+    let lines = file.lines().collect::<Result<Vec<String>, _>>()?;
     Ok(lines.iter().map(|line| line.trim().to_owned()).filter(|line| !line.is_empty()).collect())
 }
 

@@ -38,6 +38,16 @@ pub(super) async fn retry(client: &Client, arguments: &RetryArguments, output: &
     }
 }
 
+/// Dead-letters all failed jobs. Without a dead-letter topic they cannot be redriven, so that requires `--yes`.
+pub(super) async fn dead_letter(client: &Client, queue: &str, yes: bool, output: &Output) -> Result<(), Failure> {
+    if !yes && client.describe_queue(queue).await?.settings.dead_letter_topic.unwrap_or_default().is_empty() {
+        return Err(Failure::Unconfirmed(format!(
+            "queue {queue} has no dead-letter topic, so its failed jobs would be dropped; confirm with --yes"
+        )));
+    }
+    counted(client.dead_letter_failed_jobs(queue).await?, "dead-lettered", output)
+}
+
 pub(super) fn show(job: &JobStatus, output: &Output) -> Result<(), Failure> {
     let facts = [
         ("id", job.id.clone()),
@@ -64,7 +74,7 @@ pub(super) fn changed(change: &JobChange, what: &str, output: &Output) -> Result
     output.change(change, &message)
 }
 
-pub(super) fn counted(count: u64, what: &str, output: &Output) -> Result<(), Failure> {
+fn counted(count: u64, what: &str, output: &Output) -> Result<(), Failure> {
     output.change(&json!({"count": count}), &format!("{} {what}", things(count, "failed job")))
 }
 

@@ -124,6 +124,9 @@ pub(crate) enum QueueCommand {
         /// Select all jobs that are waiting for a retry
         #[arg(long, required = true)]
         failed: bool,
+        /// Confirm that the jobs are dropped if the queue has no dead-letter topic
+        #[arg(long)]
+        yes: bool,
     },
     /// Show the dead letters that have not been returned to the queue or discarded
     #[command(after_help = "Examples:\n  tidegate queue dead mail\n  tidegate queue dead mail --from 20 -o ndjson\n  \
@@ -245,9 +248,7 @@ async fn call(command: &QueueCommand, client: &Client, output: &Output) -> Resul
         }
         QueueCommand::Retry(it) => jobs::retry(client, it, output).await,
         QueueCommand::Resend(it) => jobs::changed(&client.resend_job(&it.queue, &it.job).await?, "is resent", output),
-        QueueCommand::DeadLetter { queue, .. } => {
-            jobs::counted(client.dead_letter_failed_jobs(queue).await?, "dead-lettered", output)
-        }
+        QueueCommand::DeadLetter { queue, yes, .. } => jobs::dead_letter(client, queue, *yes, output).await,
         QueueCommand::Dead(it) => list_dead_letters(client, it, output).await,
         QueueCommand::Redrive(it) => counted(client.redrive(&it.queue, &it.chosen()).await?, "redriven", output),
         QueueCommand::Discard(it) => counted(client.discard(&it.queue, &it.chosen()).await?, "discarded", output),
@@ -270,10 +271,41 @@ async fn alter(client: &Client, queue: &str, flags: &Settings, no_push: bool, ou
     if change == QueueSettings::default() && !no_push {
         return Err(Failure::Usage("specify a setting to change; --help lists them".to_owned()));
     }
-    if no_push {
-        client.delete_push(queue).await?;
+    let altered = if no_push {
+        alter_and_delete_push(client, queue, change, output).await?
+    } else {
+        client.alter_queue(queue, &change).await?
+    };
+    changed(&altered, "is changed", output)
+}
+
+/// Deletes the endpoint only after the node has accepted `change`, because its secrets cannot be recovered. The queue
+/// is paused in between, so that the endpoint receives no records of a new topic or a wider filter.
+async fn alter_and_delete_push(
+    client: &Client,
+    queue: &str,
+    mut change: QueueSettings,
+    output: &Output,
+) -> Result<Queue, Failure> {
+    let mut must_resume = false;
+    if change != QueueSettings::default() {
+        let present = client.describe_queue(queue).await?.settings;
+        must_resume = present.push.is_some() && present.paused != Some(true);
+        change.paused = must_resume.then_some(true);
+        client.alter_queue(queue, &change).await?;
     }
-    changed(&client.alter_queue(queue, &change).await?, "is changed", output)
+
+    let resume = QueueSettings { paused: must_resume.then_some(false), ..QueueSettings::default() };
+    let result = match client.delete_push(queue).await {
+        Ok(()) => client.alter_queue(queue, &resume).await,
+        Err(error) => Err(error),
+    };
+    if must_resume && result.is_err() {
+        output.warning(&format!(
+            "queue {queue} may still be paused; repeat the command, and then run `tidegate queue resume {queue}`"
+        ));
+    }
+    Ok(result?)
 }
 
 /// Reads pages of dead letters until it has as many as were asked for, or there are no more.

@@ -11,7 +11,7 @@ use tidegate_transfer::syntax::time::parse_long_duration;
 use tidegate_types::Clock as _;
 use tidegate_types::time::SystemClock;
 
-use crate::invocation::access::lines;
+use crate::invocation::access::file_lines;
 use crate::security::prompt;
 use crate::syntax::topic_name;
 
@@ -92,14 +92,16 @@ fn parse_disable_after(text: &str) -> Result<i64, String> {
     Ok(i64::try_from(millis).unwrap_or(i64::MAX))
 }
 
-/// Reads the only line of a file, or a line of standard input if `path` is `-`. `what` names the secret in errors.
-async fn read_secret(path: &str, what: &str) -> Result<Secret, Failure> {
+/// Reads the only line of a file, or a line of standard input if `path` is `-`. `what` names the secret in the prompt.
+/// Errors name `flag` instead of the path, because a user may have passed the secret itself by mistake.
+async fn read_secret(path: &str, what: &str, flag: &str) -> Result<Secret, Failure> {
     if path == "-" {
         return prompt::secret(what).await;
     }
-    match lines(&format!("@{path}"), what).map_err(Failure::Local)?.as_slice() {
+    let lines = file_lines(path).map_err(|error| Failure::Local(format!("{flag}: cannot read the file: {error}")))?;
+    match lines.as_slice() {
         [line] => Ok(line.as_str().into()),
-        _ => Err(Failure::Usage(format!("{what}: '{path}' must contain exactly one line"))),
+        _ => Err(Failure::Usage(format!("{flag}: the file must contain exactly one line"))),
     }
 }
 
@@ -136,7 +138,7 @@ impl Settings {
     pub(super) async fn to_change(&self) -> Result<QueueSettings, Failure> {
         let headers = self.headers().await?;
         let signing_secret = match &self.signing_secret_file {
-            Some(path) => Some(read_secret(path, "signing secret").await?),
+            Some(path) => Some(read_secret(path, "signing secret", "--signing-secret-file").await?),
             None => None,
         };
 
@@ -175,7 +177,7 @@ impl Settings {
         for header in &self.push_headers {
             let (name, value) = header.split_once(':').ok_or_else(malformed)?;
             let value = match value.trim().strip_prefix('@') {
-                Some(path) => read_secret(path, "header value").await?,
+                Some(path) => read_secret(path, "header value", "--push-header").await?,
                 None => Secret::from(value.trim()),
             };
             headers.insert(name.trim().to_ascii_lowercase(), value);

@@ -170,7 +170,7 @@ fn commands_of_histories_keep_their_bytes() {
     for json in [
         r#"{"create_topic":{"id":ID,"name":"t","created_at":1,"assignments":[[1]],"replication_factor":1,"saved_id":ID}}"#,
         r#"{"alter_history":{"id":ID,"change":{"begin_restore":{"saved_id":ID}}}}"#,
-        r#"{"alter_history":{"id":ID,"change":{"finish_restore":{"logs":[{"id":ID,"partitions":[{"end":9,"epochs":[{"epoch":0,"end":4}]}]}],"removed":{"0":{"tombstone_horizon":3,"holes":[{"start":5,"end":7}]}}}}}}"#,
+        r#"{"alter_history":{"id":ID,"change":{"finish_restore":{"logs":[{"id":ID,"partitions":[{"end":9,"epochs":[{"epoch":0,"end":4}]}]}],"removed":{"0":{"tombstone_horizon":3,"holes":[{"start":5,"end":7}]}},"growth":[{"partitions":1,"until":2,"ends":[3]}]}}}}"#,
         r#"{"alter_history":{"id":ID,"change":{"remove_tombstones":{"partition":0,"last":{"epoch":1,"offset":3}}}}}"#,
         r#"{"age_leader_epochs":{"now":1}}"#,
         r#"{"accounts":{"import":{"export_id":ID,"first":0,"is_last":true,"entries":[{"user":{"principal":"User:a","created_at":1}}]}}}"#,

@@ -69,12 +69,12 @@ fn stage_of(topic: &Topic, plan: &ScanPlan) -> Option<u32> {
 }
 
 impl KeyOrder {
-    /// Returns those of `topics` whose stage is in its first step. `readable_end` is a partition's end, if it is known.
+    /// Returns those of `topics` whose stage is in its first step. `known_end` returns a partition's end offset.
     pub(super) fn before_addition(
         &mut self,
         topics: impl Iterator<Item = Arc<Topic>>,
         plan: &ScanPlan,
-        readable_end: impl Fn(SourceIndex) -> Option<Offset>,
+        known_end: impl Fn(SourceIndex) -> Option<Offset>,
     ) -> BTreeMap<TopicId, Arc<Topic>> {
         let mut behind = BTreeMap::new();
         for topic in topics.filter(|topic| stage_of(topic, plan).is_some()) {
@@ -82,13 +82,18 @@ impl KeyOrder {
                 continue;
             }
 
+            let added_at = |planned| Stage::of(&topic, plan, planned).map_or(Offset::ZERO, |stage| stage.added_at);
             // A truncated log may end before the offset at which partitions were added.
-            let has_arrived = |planned: &&PlannedSource| {
-                let added_at = Stage::of(&topic, plan, planned).map_or(Offset::ZERO, |stage| stage.added_at);
-                let end = readable_end(planned.index).map_or(added_at, |end| end.min(added_at));
+            let have_arrived = sources_of(plan, topic.id).all(|planned| {
+                let end = known_end(planned.index).unwrap_or(Offset::MAX).min(added_at(planned));
                 planned.first_unread.is_none_or(|first| first >= end)
-            };
-            if sources_of(plan, topic.id).filter(has_arrived).count() >= topic.partitions.len() {
+            });
+            // A partition without a leader is not in the plan. If the queue has read beyond the addition elsewhere, it
+            // completed this step while that partition was online.
+            let is_known = sources_of(plan, topic.id).count() >= topic.partitions.len()
+                || sources_of(plan, topic.id).any(|planned| planned.first_unread > Some(added_at(planned)));
+
+            if have_arrived && is_known {
                 self.past_addition.insert(topic.id);
             } else {
                 behind.insert(topic.id, topic);

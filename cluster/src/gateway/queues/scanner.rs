@@ -362,8 +362,7 @@ impl Scanner<'_> {
         let settings = &self.queue.settings;
         let names = settings.topics.iter().filter(|_| settings.rules.order == Order::Key);
         let topics = names.filter_map(|name| self.node.broker.topic(name.as_str()).ok());
-        let readable_end = |index| Some(self.logs.get(&index)?.log.readable().ok()?.end);
-        self.key_order.before_addition(topics, plan, readable_end)
+        self.key_order.before_addition(topics, plan, |index| self.logs.get(&index)?.log.known_end())
     }
 
     /// Filters the records that were read, and returns the scans that make progress.

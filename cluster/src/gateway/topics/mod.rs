@@ -221,8 +221,8 @@ impl Gateway {
         self.prepare_change(name, change, chosen, Vec::new()).map(drop)
     }
 
-    /// The end offsets of a topic's partitions, if `change` adds further ones. An end that cannot be looked up is zero,
-    /// because an unavailable partition must not prevent the change.
+    /// The last stable offsets of a topic's partitions, if `change` adds further ones. One that cannot be looked up is
+    /// zero, because an unavailable partition must not prevent the change.
     async fn ends_before_addition(&self, name: &str, change: &TopicChange) -> Vec<Offset> {
         let topic = self.authorize_change(name, change).and_then(|()| self.topic(name)).ok();
         let Some(topic) = topic.filter(|topic| change.partitions > Some(topic.partition_count())) else {
@@ -230,7 +230,7 @@ impl Gateway {
         };
 
         let logs = self.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Brief).await;
-        topic.partition_names().map(|name| logs.get(&name).map_or(Offset::ZERO, |log| log.high_watermark)).collect()
+        topic.partition_names().map(|name| logs.get(&name).map_or(Offset::ZERO, |log| log.last_stable)).collect()
     }
 
     fn prepare_change(

@@ -146,8 +146,10 @@ struct EarlierPartitionCount {
     /// Number of partitions.
     partitions: u32,
     /// When partitions were added, in ms since 1970.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     until: i64,
     /// The end offset of each partition shortly before that time. It is 0 or missing if it is not known.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
     end_offsets: Vec<u64>,
 }
 
