@@ -117,7 +117,7 @@ impl PartitionRegistry {
     /// Waits until a partition reflects the current metadata. This waits for the disk only if the replica is not open
     /// yet.
     pub(crate) async fn wait_for_partition(&self, id: &TopicPartition) {
-        let VersionedImage { version, image } = self.metadata.borrow().clone();
+        let VersionedImage { version, image, .. } = self.metadata.borrow().clone();
         self.wait_for_assignments(version).await;
 
         let open = image.topic(id.topic.as_str()).and_then(|topic| self.topics.load().get(&topic.id).cloned());

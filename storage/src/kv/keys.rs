@@ -20,8 +20,9 @@
 //! | 13 metadata: account | name (opaque, not empty) | opaque |
 //! | 14 store generations | – | opaque |
 //! | 15 metadata: queue | name (UTF-8, not empty) | opaque |
+//! | 16 metadata: partition | topic id (16), partition index (4) | opaque |
 
-use tidegate_types::{NodeId, TopicId};
+use tidegate_types::{NodeId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 /// The kind of an entry in the RocksDB store, which is encoded in the first byte of its key.
@@ -43,6 +44,7 @@ pub(super) enum KeyKind {
     MetadataAccount = 13,
     StoreGenerations = 14,
     MetadataQueue = 15,
+    MetadataPartition = 16,
 }
 
 impl KeyKind {
@@ -76,7 +78,7 @@ pub(super) const LOG_END: [u8; 1] = [KeyKind::LogEntry.ordinal() + 1];
 pub(super) const METADATA: [([u8; 1], [u8; 1]); 3] = [
     ([KeyKind::MetadataCluster.ordinal()], [KeyKind::MetadataTopic.ordinal() + 1]),
     ([KeyKind::MetadataProducer.ordinal()], [KeyKind::MetadataAccount.ordinal() + 1]),
-    ([KeyKind::MetadataQueue.ordinal()], [KeyKind::MetadataQueue.ordinal() + 1]),
+    ([KeyKind::MetadataQueue.ordinal()], [KeyKind::MetadataPartition.ordinal() + 1]),
 ];
 
 const _: () = assert!(KeyKind::MetadataCluster.ordinal() < KeyKind::MetadataNode.ordinal());
@@ -89,7 +91,7 @@ pub enum MetadataKey {
     Cluster,
     /// The key of a node's metadata.
     Node(NodeId),
-    /// The key of the metadata of a topic and its partitions.
+    /// The key of the metadata of a topic, without the state of its partitions.
     Topic(TopicId),
     /// The key of a named producer's metadata.
     Producer(String),
@@ -97,10 +99,13 @@ pub enum MetadataKey {
     Account(Vec<u8>),
     /// The key of a queue's definition.
     Queue(String),
+    /// The key of a partition's replicas and leader.
+    Partition(TopicId, PartitionIndex),
 }
 
 impl MetadataKey {
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// The bytes of the key in RocksDB.
+    pub fn encode(&self) -> Vec<u8> {
         match self {
             Self::Cluster => KeyKind::MetadataCluster.only().to_vec(),
             Self::Node(id) => numbered(KeyKind::MetadataNode, id.get()).to_vec(),
@@ -108,6 +113,10 @@ impl MetadataKey {
             Self::Producer(name) => [KeyKind::MetadataProducer.only().as_slice(), name.as_bytes()].concat(),
             Self::Account(name) => [KeyKind::MetadataAccount.only().as_slice(), name].concat(),
             Self::Queue(name) => [KeyKind::MetadataQueue.only().as_slice(), name.as_bytes()].concat(),
+            Self::Partition(id, index) => {
+                let kind = KeyKind::MetadataPartition.only();
+                [kind.as_slice(), id.get().as_bytes().as_slice(), index.get().to_be_bytes().as_slice()].concat()
+            }
         }
     }
 
@@ -127,6 +136,10 @@ impl MetadataKey {
             name().map(Self::Queue)
         } else if *kind == KeyKind::MetadataAccount.ordinal() && !rest.is_empty() {
             Some(Self::Account(rest.to_vec()))
+        } else if *kind == KeyKind::MetadataPartition.ordinal() {
+            let (id, index) = rest.split_first_chunk::<16>()?;
+            let index = PartitionIndex::new(u32::from_be_bytes(index.try_into().ok()?));
+            Some(Self::Partition(TopicId::new(Uuid::from_bytes(*id)), index))
         } else {
             None
         }
@@ -163,7 +176,11 @@ mod tests {
             [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]
         );
         assert_eq!(MetadataKey::Producer("ab".to_owned()).encode(), [12, b'a', b'b']);
-        assert_eq!(METADATA, [([7], [10]), ([12], [14]), ([15], [16])]);
+        assert_eq!(METADATA, [([7], [10]), ([12], [14]), ([15], [17])]);
+        assert_eq!(
+            MetadataKey::Partition(TopicId::new(Uuid::from_u128(5)), PartitionIndex::new(258)).encode(),
+            [16, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 1, 2]
+        );
         assert_eq!(MetadataKey::Queue("q".to_owned()).encode(), [15, b'q']);
         assert_eq!(MetadataKey::Account(vec![1, 2]).encode(), [13, 1, 2]);
         assert_eq!(KeyKind::SnapshotHeader.only(), [10]);
@@ -173,7 +190,7 @@ mod tests {
     /// Keys that were never written are not decoded.
     #[test]
     fn foreign_keys_are_nothing() {
-        for key in [&[][..], &[7, 0], &[8, 0, 0], &[9; 16], &[10], &[9; 18], &[12], &[12, 0xff]] {
+        for key in [&[][..], &[7, 0], &[8, 0, 0], &[9; 16], &[10], &[9; 18], &[12], &[12, 0xff], &[16; 20], &[16; 22]] {
             assert_eq!(MetadataKey::decode(key), None, "{key:?}");
         }
         for key in [&[][..], &[5], &[5; 8], &[5; 10], &[4; 9]] {
@@ -184,15 +201,16 @@ mod tests {
     proptest! {
         /// Keys are decoded as they were encoded, and are ordered by their numbers.
         #[test]
-        fn the_order_of_keys_is_the_order_of_numbers(a: u64, b: u64, topic: u128) {
+        fn the_order_of_keys_is_the_order_of_numbers(a: u64, b: u64, topic: u128, index: u32) {
             prop_assert_eq!(log_index(&log_entry(a)), Some(a));
             prop_assert_eq!(log_entry(a).cmp(&log_entry(b)), a.cmp(&b));
             prop_assert!(log_entry(a).as_slice() < LOG_END.as_slice());
             let named = MetadataKey::Producer(format!("p{a}"));
+            let partition = MetadataKey::Partition(TopicId::new(Uuid::from_u128(topic)), PartitionIndex::new(index));
             let topic = MetadataKey::Topic(TopicId::new(Uuid::from_u128(topic)));
             let keys =
                 [MetadataKey::Cluster, MetadataKey::Node(NodeId::new(a)), topic, named, MetadataKey::Account(vec![0])];
-            for key in keys.into_iter().chain([MetadataKey::Queue(format!("q{a}"))]) {
+            for key in keys.into_iter().chain([MetadataKey::Queue(format!("q{a}")), partition]) {
                 let encoded = key.encode();
                 let is_in = |(from, to): &([u8; 1], [u8; 1])| {
                     encoded.as_slice() >= from.as_slice() && encoded.as_slice() < to.as_slice()

@@ -1,12 +1,13 @@
 //! `make bench WHAT=controller`: measures metadata operations for clusters that are too large to run on one machine.
-//! Only the controller's state machine runs. Timings include encoding the changed records, but not Raft or disk I/O.
+//! Only the controller's state machine runs. Timings include encoding the changed records and updating the metadata
+//! hash, but not Raft or disk I/O. Sizes include the keys of the records.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use tidegate_machines::metadata::state::MetadataState;
+use tidegate_machines::metadata::state::{MetadataState, RecordSum};
 use tidegate_model::metadata::command::{Command, CommandResult, InSyncChange};
 use tidegate_model::metadata::node::{NodeProcess, Roles};
 use tidegate_model::metadata::secret::ClusterSecret;
@@ -36,6 +37,7 @@ impl fmt::Display for Cost {
 #[derive(Default)]
 struct Controller {
     state: MetadataState,
+    sum: RecordSum,
     index: u64,
 }
 
@@ -45,12 +47,13 @@ impl Controller {
         let mut stored_bytes = 0;
         for command in commands {
             // A node's readers hold the last image, so each change copies it.
-            let _published = self.state.image().clone();
+            let before = self.state.clone();
             self.index += 1;
             let applied = self.state.apply(self.index, command);
             ensure!(matches!(applied.outcome, CommandResult::Done { .. }), "{:?}", applied.outcome);
-            let records = applied.changed.iter().filter_map(|key| self.state.record(key));
-            stored_bytes += records.map(|record| record.len()).sum::<usize>();
+            let batch = self.sum.update(&before, &self.state, applied.changed);
+            stored_bytes += batch.puts.iter().map(|(key, record)| key.encode().len() + record.len()).sum::<usize>();
+            stored_bytes += batch.deletes.iter().map(|key| key.encode().len()).sum::<usize>();
         }
         Ok(Cost { time: begun.elapsed(), stored_bytes })
     }
@@ -139,6 +142,7 @@ fn measure(partitions: u64) -> anyhow::Result<()> {
     let rejoin = controller.apply(&controller.rejoins(node_id))?;
     let image = controller.state.image();
     ensure!(image.topics.values().flat_map(|topic| &topic.partitions).all(|state| state.in_sync.len() == 3));
+    ensure!(controller.sum == RecordSum::of(&controller.state), "the updated hash differs from a new one");
 
     let begun = Instant::now();
     let stored_bytes = MetadataState::snapshot_of(image).len();

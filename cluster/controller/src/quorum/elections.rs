@@ -413,7 +413,7 @@ impl Elections {
 
     fn reply(&self, granted: bool) -> PreVoteReply {
         let last = self.last_entry().map(LogIdRecord::from);
-        let VersionedImage { version, image } = self.published.borrow().clone();
+        let VersionedImage { version, image, .. } = self.published.borrow().clone();
         let fenced = || image.nodes.values().filter(|node| node.state == NodeState::Fenced);
         let view = VoterView {
             is_starting: self.generations.own().is_none(),

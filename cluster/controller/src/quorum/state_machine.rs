@@ -13,7 +13,7 @@ use openraft::{
 };
 use tidegate_machines::metadata::codec;
 use tidegate_machines::metadata::election::{Effect, ElectionKind};
-use tidegate_machines::metadata::state::MetadataState;
+use tidegate_machines::metadata::state::{MetadataState, RecordSum};
 use tidegate_model::metadata::command::CommandResult;
 use tidegate_model::metadata::image::{MetadataImage, VersionedImage};
 use tidegate_storage::kv::{KvStore, MetadataBatch, MetadataKey, StoredSnapshot};
@@ -25,6 +25,7 @@ use super::raft::{AppliedRecord, Member, SnapshotRecord, StoredRaftState, TypeCo
 pub(super) struct StateMachine {
     kv: Arc<KvStore>,
     state: MetadataState,
+    sum: RecordSum,
     progress: StoredRaftState,
     published: watch::Sender<VersionedImage>,
 }
@@ -38,16 +39,18 @@ impl fmt::Debug for StateMachine {
 impl StateMachine {
     /// Reads the stored state.
     pub(super) async fn load(kv: Arc<KvStore>) -> Result<Self, Failure> {
-        let (state, progress) = blocking(&kv, |kv| -> Result<_, Failure> {
+        let (state, sum, progress) = blocking(&kv, |kv| -> Result<_, Failure> {
             let progress = match kv.applied()? {
                 Some(applied) => codec::decode::<AppliedRecord>("the applied position", &applied)?.into(),
                 None => StoredRaftState::default(),
             };
-            Ok((MetadataState::from_records(&kv.metadata()?)?, progress))
+            let state = MetadataState::from_records(&kv.metadata()?)?;
+            let sum = RecordSum::of(&state);
+            Ok((state, sum, progress))
         })
         .await?;
-        let (published, _) = watch::channel(published(&state, &progress));
-        Ok(Self { kv, state, progress, published })
+        let (published, _) = watch::channel(published(&state, sum, &progress));
+        Ok(Self { kv, state, sum, progress, published })
     }
 
     /// Subscribes to the metadata image, which is republished after entries are applied.
@@ -56,7 +59,7 @@ impl StateMachine {
     }
 
     fn publish(&self) {
-        self.published.send_replace(published(&self.state, &self.progress));
+        self.published.send_replace(published(&self.state, self.sum, &self.progress));
     }
 
     fn apply_one(&mut self, entry: Entry<TypeConfig>, changed: &mut BTreeSet<MetadataKey>) -> CommandResult {
@@ -95,25 +98,14 @@ fn report(effect: &Effect) {
     }
 }
 
-fn published(state: &MetadataState, progress: &StoredRaftState) -> VersionedImage {
-    VersionedImage { version: progress.last_applied.map_or(0, |id| id.index), image: Arc::clone(state.image()) }
+fn published(state: &MetadataState, sum: RecordSum, progress: &StoredRaftState) -> VersionedImage {
+    let version = progress.last_applied.map_or(0, |id| id.index);
+    VersionedImage { version, image: Arc::clone(state.image()), record_sum: sum.get() }
 }
 
-/// Builds the write batch that persists the current values of these metadata keys.
-fn batch(
-    state: &MetadataState,
-    progress: &StoredRaftState,
-    keys: impl IntoIterator<Item = MetadataKey>,
-) -> MetadataBatch {
-    let mut batch =
-        MetadataBatch { applied: codec::encode(&AppliedRecord::from(progress)), ..MetadataBatch::default() };
-    for key in keys {
-        match state.record(&key) {
-            Some(record) => batch.puts.push((key, record)),
-            None => batch.deletes.push(key),
-        }
-    }
-    batch
+/// Adds the position in the Raft log to the changes that lead up to it.
+fn with_progress(changes: MetadataBatch, progress: &StoredRaftState) -> MetadataBatch {
+    MetadataBatch { applied: codec::encode(&AppliedRecord::from(progress)), ..changes }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -130,9 +122,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let before = self.state.clone();
         let mut changed = BTreeSet::new();
         let outcomes = entries.into_iter().map(|entry| self.apply_one(entry, &mut changed)).collect();
-        let batch = batch(&self.state, &self.progress, changed);
+        let batch = with_progress(self.sum.update(&before, &self.state, changed), &self.progress);
         let written = blocking(&self.kv, move |kv| kv.write_metadata(batch)).await;
         written.map_err(|failure| failure.on(ErrorSubject::StateMachine, ErrorVerb::Write))?;
         // A proposer that gets its result must find the change in the image.
@@ -161,10 +154,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let data = snapshot.into_inner();
         let state = MetadataState::from_snapshot(&data).map_err(|error| failed(error.into()))?;
         let progress = StoredRaftState { last_applied: meta.last_log_id, membership: meta.last_membership.clone() };
-        let batch = batch(&state, &progress, state.keys());
+        let mut sum = RecordSum::default();
+        let batch = with_progress(sum.update(&MetadataState::default(), &state, state.keys()), &progress);
         let stored = stored_snapshot(meta, data);
         blocking(&self.kv, move |kv| kv.replace_metadata(batch, &stored)).await.map_err(failed)?;
         self.state = state;
+        self.sum = sum;
         self.progress = progress;
         self.publish();
         Ok(())

@@ -89,7 +89,7 @@ pub(super) struct LeaseReply {
     /// the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lease_left: Option<std::time::Duration>,
-    /// The hash of the metadata at `version`, if the node has computed it.
+    /// The hash of the metadata at `version`, unless the cluster's first start is still under way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hash: Option<String>,
     /// The responder's latest store generation, a counter that reveals a metadata store restored from an older copy.

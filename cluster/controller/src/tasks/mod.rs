@@ -53,7 +53,7 @@ use tokio_util::task::TaskTracker;
 use self::forks::Forks;
 use self::grants::LeaseGrants;
 use self::messages::{Heartbeat, NodeInfo};
-use self::renewals::{LeaseRenewals, MetadataHash};
+use self::renewals::LeaseRenewals;
 use self::sessions::NodeSessions;
 use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
@@ -108,7 +108,6 @@ pub struct Controller {
     node_lease: Arc<NodeLease>,
     renewals: Mutex<LeaseRenewals>,
     grants: Mutex<LeaseGrants>,
-    hash: Mutex<MetadataHash>,
     /// This node's health report, which is sent with its heartbeats to the controller; `None` until its broker has
     /// started.
     own_report: watch::Sender<Option<NodeReport>>,
@@ -149,7 +148,6 @@ impl Controller {
             node_lease: Arc::new(NodeLease::new()),
             renewals: Mutex::default(),
             grants: Mutex::new(LeaseGrants::new(Instant::now())),
-            hash: Mutex::default(),
             own_report: watch::Sender::new(None),
             reports: Mutex::default(),
             sessions: Mutex::new(NodeSessions::new(Instant::now(), None)),
@@ -162,7 +160,6 @@ impl Controller {
         controller.spawn(Arc::clone(&controller).stay_member());
         controller.spawn(Arc::clone(&controller).control());
         controller.spawn(Arc::clone(&controller).keep_lease_renewed());
-        controller.spawn(Arc::clone(&controller).keep_hash());
         controller
     }
 

@@ -12,7 +12,6 @@ use tidegate_cluster::membership::controller::ControllerHandle as _;
 use tidegate_cluster::membership::node_lease::{GRACE_PERIOD, LeaseExpiry};
 use tidegate_cluster::peer::client::{CallError, PeerClient};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity};
-use tidegate_machines::metadata::state::MetadataState;
 use tidegate_model::metadata::image::{MetadataImage, NodeState, VersionedImage};
 use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumMembership};
 use tidegate_types::NodeId;
@@ -21,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::Controller;
 use super::forks::{Comparison, Registration};
 use super::messages::{LeaseCall, LeaseReply, LeaseRevocation};
-use super::renewals::{LeaseRenewals, MetadataHash, VersionReport};
+use super::renewals::{LeaseRenewals, VersionReport};
 use crate::quorum::GenerationPacing;
 
 /// The timeout of a request to renew this node's lease (its permission to serve clients).
@@ -135,10 +134,9 @@ impl Controller {
             self.compare_history(member.node_id, reply);
         }
 
-        let own = self.hash.lock().clone();
-        let hashes_differ = |reply: &LeaseReply| {
-            Some(reply.hash.as_ref().filter(|_| reply.version == own.version)? != own.hash.as_ref()?)
-        };
+        let own = self.metadata();
+        let hashes_differ =
+            |reply: &LeaseReply| Some(reply.hash.as_ref().filter(|_| reply.version == own.version)? != &own.hash()?);
         let differs =
             if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
         let response = reply.map(|reply| VersionReport { asked_at: at, version: reply.version });
@@ -185,7 +183,9 @@ impl Controller {
             let _ = timeout(SPREAD_WAIT, self.quorum.watch().wait_for(|now| now.version >= version)).await;
         }
 
-        let VersionedImage { version, image } = self.metadata();
+        let published = self.metadata();
+        let hash = published.hash();
+        let VersionedImage { version, image, .. } = published;
         let revocation = call.revocation.filter(|_| self.quorum.is_member(from));
         let asks_for_lease = call.awaited.is_none() && call.revocation.is_none();
         let caller = image.nodes.get(&from.node_id).filter(|_| asks_for_lease);
@@ -197,36 +197,14 @@ impl Controller {
         let is_granted = may_grant && caller.is_none_or(|caller| grants.grant(caller.node_id, caller.since, now));
         drop(grants);
 
-        let hashed = self.hash.lock();
         LeaseReply {
             version: if is_granted { version } else { u64::MAX },
             lease_left,
-            hash: hashed.hash.clone().filter(|_| hashed.version == version),
+            hash,
             generation: self.quorum.generations().own(),
             time: Some(self.clock.own_bounds()),
             registration: Registration::of(&image, self.identity().node_id),
             is_forked: self.quorum.is_forked(),
-        }
-    }
-
-    /// Keeps the metadata hash current. Nodes compare their hashes to detect divergence. Hashing reads all metadata, so
-    /// it runs only after a heartbeat interval without changes.
-    pub(super) async fn keep_hash(self: Arc<Self>) {
-        let mut metadata = self.quorum.watch();
-        loop {
-            let published = metadata.borrow_and_update().clone();
-            sleep(published.image.controller_config.heartbeat_interval).await;
-
-            if metadata.has_changed().is_ok_and(|has_changed| !has_changed) && published.image.nodes.len() > 1 {
-                let VersionedImage { version, image } = published;
-                let hash =
-                    move || image.secret.map(|secret| secret.hash_of_snapshot(&MetadataState::snapshot_of(&image)));
-                let hash = tokio::task::spawn_blocking(hash).await.ok().flatten();
-                *self.hash.lock() = MetadataHash { version, hash };
-            }
-            if metadata.changed().await.is_err() {
-                return;
-            }
         }
     }
 

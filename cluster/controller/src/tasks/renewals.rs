@@ -12,13 +12,6 @@ use tokio::time::Instant;
 /// The number of lease renewal replies kept for each member. Older replies are not needed, because they have expired.
 const RESPONSES_MAX: usize = 32;
 
-/// A hash of the metadata and the version at which it was computed. Nodes compare hashes to detect divergence.
-#[derive(Debug, Clone, Default)]
-pub(super) struct MetadataHash {
-    pub(super) version: u64,
-    pub(super) hash: Option<String>,
-}
-
 /// The metadata version that a member reported, and when the request was sent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct VersionReport {

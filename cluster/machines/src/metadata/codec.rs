@@ -41,7 +41,9 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Encodes a value with the version byte `version`. A release that does not support this version rejects the value.
 pub(super) fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    let mut bytes = vec![version];
+    // Most records fit, so that encoding them allocates only once.
+    let mut bytes = Vec::with_capacity(256);
+    bytes.push(version);
     match serde_json::to_writer(&mut bytes, value) {
         Ok(()) => bytes,
         Err(error) => unreachable!("memory takes every byte, and keys are numbers or strings: {error}"),

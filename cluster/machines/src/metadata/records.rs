@@ -87,10 +87,11 @@ pub(super) struct NodeRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TopicRecord {
     id: TopicId,
-    name: TopicName,
+    pub(super) name: TopicName,
     created_at: Timestamp,
     replication_factor: u16,
-    partitions: Vec<PartitionRecord>,
+    /// The number of partition records that belong to the topic.
+    pub(super) partition_count: u32,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     overrides: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -102,7 +103,7 @@ pub(super) struct TopicRecord {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct PartitionRecord {
+pub(super) struct PartitionRecord {
     replicas: Vec<NodeId>,
     in_sync: Vec<NodeId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,6 +119,13 @@ struct PartitionRecord {
     election: ElectionState,
 }
 
+/// A topic and its partitions, as stored in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SnapshotTopic {
+    pub(super) topic: TopicRecord,
+    pub(super) partitions: Vec<PartitionRecord>,
+}
+
 /// The complete metadata, as stored in a snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StateRecord {
@@ -126,7 +134,7 @@ pub(super) struct StateRecord {
     #[serde(default)]
     pub(super) nodes: Vec<NodeRecord>,
     #[serde(default)]
-    pub(super) topics: Vec<TopicRecord>,
+    pub(super) topics: Vec<SnapshotTopic>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) producers: Vec<ProducerRecord>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -139,10 +147,14 @@ pub(super) struct StateRecord {
 
 impl StateRecord {
     pub(super) fn of(image: &MetadataImage) -> Self {
+        let with_partitions = |topic: &Arc<Topic>| SnapshotTopic {
+            topic: TopicRecord::from(topic.as_ref()),
+            partitions: topic.partitions.iter().map(|partition| PartitionRecord::from(&**partition)).collect(),
+        };
         Self {
             cluster: cluster_record(image),
             nodes: image.nodes.values().map(NodeRecord::from).collect(),
-            topics: image.topics.values().map(|topic| TopicRecord::from(topic.as_ref())).collect(),
+            topics: image.topics.values().map(with_partitions).collect(),
             producers: image.producers.iter().map(|(name, producer)| ProducerRecord::of(name, producer)).collect(),
             accounts: image.accounts.keys().filter_map(|key| image.accounts.record(&key)).collect(),
             audit_outbox: image.audit_outbox.all().cloned().collect(),
@@ -235,7 +247,7 @@ impl From<&Topic> for TopicRecord {
             name: topic.name.clone(),
             created_at: topic.created_at,
             replication_factor: topic.replication_factor,
-            partitions: topic.partitions.iter().map(PartitionRecord::from).collect(),
+            partition_count: topic.partition_count(),
             overrides: topic.overrides.clone(),
             growth: topic.growth.clone(),
             history: Arc::clone(&topic.history),
@@ -246,11 +258,11 @@ impl From<&Topic> for TopicRecord {
 
 impl TopicRecord {
     /// Converts the record to a topic. `defaults` are the configs that the cluster sets for all topics.
-    pub(super) fn topic(self, defaults: &BTreeMap<String, String>) -> Topic {
+    pub(super) fn topic(self, partitions: Vec<PartitionRecord>, defaults: &BTreeMap<String, String>) -> Topic {
         Topic {
             id: self.id,
             name: self.name,
-            partitions: self.partitions.into_iter().map(PartitionState::from).collect(),
+            partitions: partitions.into_iter().map(PartitionState::from).map(Arc::new).collect(),
             replication_factor: self.replication_factor,
             config: typed(defaults, &self.overrides),
             overrides: self.overrides,

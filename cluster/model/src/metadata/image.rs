@@ -30,6 +30,15 @@ pub struct VersionedImage {
     /// The index of the last entry that was applied.
     pub version: u64,
     pub image: Arc<MetadataImage>,
+    /// The sum of the hashes of the image's stored records. It is not keyed, so show only [`Self::hash`] to others.
+    pub record_sum: u64,
+}
+
+impl VersionedImage {
+    /// A hash of all metadata, which nodes compare to detect divergence; `None` until the first start has finished.
+    pub fn hash(&self) -> Option<String> {
+        self.image.secret.map(|secret| secret.hash_of_metadata(self.record_sum))
+    }
 }
 
 /// All metadata of the cluster.
@@ -151,9 +160,9 @@ impl MetadataImage {
 
     /// All partitions with their topics.
     pub fn partitions(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
-        self.topics
-            .values()
-            .flat_map(|topic| (0..).zip(&topic.partitions).map(|(n, state)| (&**topic, PartitionIndex::new(n), state)))
+        self.topics.values().flat_map(|topic| {
+            (0..).zip(&topic.partitions).map(|(n, state)| (&**topic, PartitionIndex::new(n), &**state))
+        })
     }
 
     /// The nodes that store partitions.
@@ -227,8 +236,8 @@ pub struct Topic {
     /// The internal id, which identifies the topic's logs. It is never reused, not even by a restored topic.
     pub id: TopicId,
     pub name: TopicName,
-    /// The partitions, by index.
-    pub partitions: Vec<PartitionState>,
+    /// The partitions, by index. Versions of a topic share the partitions that have not changed between them.
+    pub partitions: Vec<Arc<PartitionState>>,
     /// The number of replicas that each partition should have.
     pub replication_factor: u16,
     /// The configs that are set on the topic itself, as text.
@@ -260,7 +269,7 @@ impl Topic {
 
     /// The state of one partition; `None` if there is no such partition.
     pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionState> {
-        self.partitions.get(usize::try_from(partition.get()).ok()?)
+        self.partitions.get(usize::try_from(partition.get()).ok()?).map(Arc::as_ref)
     }
 
     /// The names of all partitions, in their order.

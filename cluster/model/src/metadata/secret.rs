@@ -44,9 +44,10 @@ impl ClusterSecret {
         kind | (hasher.finish().cast_signed() & (kind - 1))
     }
 
-    /// Hashes a metadata snapshot. The snapshot contains the secret, but the hash is safe to show to clients.
-    pub fn hash_of_snapshot(&self, snapshot: &[u8]) -> String {
-        format!("{:016x}", self.derive_id(1 << 62, &[b"snapshot", snapshot]))
+    /// Hashes the sum of the hashes of all metadata records. The records contain secrets, but the result is keyed, so
+    /// it is safe to show to clients.
+    pub fn hash_of_metadata(&self, record_sum: u64) -> String {
+        format!("{:016x}", self.derive_id(1 << 62, &[b"metadata".as_slice(), record_sum.to_le_bytes().as_slice()]))
     }
 
     /// A fake password salt for a user without a password. It looks random, so a login attempt does not reveal whether

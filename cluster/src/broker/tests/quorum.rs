@@ -47,7 +47,7 @@ impl SharedMetadata {
         state.0 += 1;
         let version = state.0;
         let result = state.1.apply(version, &command).outcome;
-        self.published.send_replace(VersionedImage { version, image: Arc::clone(state.1.image()) });
+        self.published.send_replace(VersionedImage { version, image: Arc::clone(state.1.image()), record_sum: 0 });
         result
     }
 }

@@ -79,7 +79,7 @@ impl Gateway {
         }
     }
 
-    /// Describes the metadata quorum. The cost grows with the size of the metadata, so this runs on a blocking thread.
+    /// Describes the metadata quorum. Measuring a snapshot reads all metadata, so it runs on a blocking thread.
     ///
     /// # Errors
     /// [`Error::Internal`] if the node is stopping.
@@ -89,15 +89,10 @@ impl Gateway {
         let quorum = self.broker.quorum();
         let metrics = quorum.metrics();
         let membership = quorum.membership();
-        let hash = move || {
-            let snapshot = MetadataState::snapshot_of(&published.image);
-            (
-                published.image.secret.map(|secret| secret.hash_of_snapshot(&snapshot)).unwrap_or_default(),
-                snapshot.len(),
-            )
-        };
-        let (metadata_hash, metadata_bytes) =
-            run_blocking(hash).await.map_err(|error| Error::Internal(error.to_string()))?;
+        let metadata_hash = published.hash().unwrap_or_default();
+        let image = published.image;
+        let measure = move || MetadataState::snapshot_of(&image).len();
+        let metadata_bytes = run_blocking(measure).await.map_err(|error| Error::Internal(error.to_string()))?;
         let node_id = self.broker.config().node_id;
         Ok(QuorumDescription {
             node_id,

@@ -350,7 +350,7 @@ impl Gateway {
     fn runs_as(&self, named: Option<&Principal>) -> Result<Option<RunsAs>, Error> {
         let Some(caller) = self.owner() else { return Ok(None) };
         let host = self.host().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let VersionedImage { image, version } = self.metadata();
+        let VersionedImage { image, version, .. } = self.metadata();
         let own = self.identity();
         let identity = match named {
             Some(named)

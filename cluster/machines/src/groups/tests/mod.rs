@@ -116,7 +116,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
     let topic = Topic {
         id: id(),
         name: name.clone(),
-        partitions: vec![partition; partitions as usize],
+        partitions: std::iter::repeat_n(Arc::new(partition), partitions as usize).collect(),
         replication_factor: 1,
         overrides: BTreeMap::new(),
         config: TopicConfig::default(),

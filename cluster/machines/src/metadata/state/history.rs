@@ -9,7 +9,7 @@ use tidegate_model::metadata::image::Topic;
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
 
-use super::{Changes, MetadataState};
+use super::{Changes, MetadataState, set_leader_epochs};
 
 /// The upper limit for a leader epoch that is computed from the clock, as a number of elapsed seconds. The limit, about
 /// 34 years, is half of the range of epochs, so that a clock that is far ahead cannot use up the other half.
@@ -77,14 +77,11 @@ impl MetadataState {
             let saved_age = if is_restored { age(FIRST_CREATION, now) } else { LeaderEpoch::ZERO };
             let age = saved_age.max(LeaderEpoch::new(own_age.min(AGE_SECONDS_MAX)));
 
-            for partition in &mut Arc::make_mut(topic).partitions {
+            set_leader_epochs(topic, changes, |partition| {
                 // Skip a partition whose next epoch a cluster recovery has already reserved for an unclean election.
                 let is_announced = partition.election.unclean_epoch > Some(partition.leader_epoch);
-                if partition.leader.is_none() && !is_announced {
-                    partition.leader_epoch = partition.leader_epoch.max(age);
-                }
-            }
-            changes.add(MetadataKey::Topic(topic.id));
+                (partition.leader.is_none() && !is_announced).then_some(partition.leader_epoch.max(age))
+            });
         }
     }
 }

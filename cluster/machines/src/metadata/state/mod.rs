@@ -9,9 +9,11 @@ mod history;
 mod nodes;
 mod partitions;
 mod queues;
+mod record_sum;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
@@ -22,8 +24,11 @@ use tidegate_model::security::principal::Principal;
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::cluster_config::ControllerConfig;
 use tidegate_types::time::TimeBounds;
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Offset, Timestamp, TopicId, TopicName, cluster_config};
+use tidegate_types::{
+    ClusterId, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName, cluster_config,
+};
 
+pub use self::record_sum::RecordSum;
 use super::election::Effect;
 use super::records::{self, ClusterRecord, ProducerRecord};
 
@@ -34,11 +39,12 @@ const GROUP_CONFIGS_MAX: usize = 1_000;
 
 /// The metadata after all log entries applied so far.
 ///
-/// The image is shared with readers and copied on write. Unchanged topics are not copied.
+/// The image is shared with readers and copied on write. Unchanged topics and partitions are not copied, and
+/// cloning the state copies nothing.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetadataState {
     image: Arc<MetadataImage>,
-    names: BTreeMap<TopicId, TopicName>,
+    names: Arc<BTreeMap<TopicId, TopicName>>,
 }
 
 /// What a command has changed so far.
@@ -89,7 +95,7 @@ impl MetadataState {
                 changes.add(self.init_cluster(*cluster_id, *secret, *version)?)
             }
             Cmd::FinalizeVersion { version } => changes.add(self.finalize_version(*version)?),
-            Cmd::SeedClusterConfig { config } => changes.add(self.seed_cluster_config(config)?),
+            Cmd::SeedClusterConfig { config } => self.seed_cluster_config(config, changes)?,
             Cmd::AlterClusterConfig { set, unset } => self.reconfigure(set, unset, changes)?,
             Cmd::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
                 let node = Node {
@@ -110,7 +116,7 @@ impl MetadataState {
             Cmd::DrainNode { node_id, drained } => self.drain_node(*node_id, *drained, changes)?,
             Cmd::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
             Cmd::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
-            Cmd::RaiseLeaderEpochs { leader, above } => changes.keys.extend(self.raise_leader_epochs(*leader, *above)),
+            Cmd::RaiseLeaderEpochs { leader, above } => self.raise_leader_epochs(*leader, *above, changes),
             Cmd::CreateTopic { id, name, created_at, assignments, replication_factor, overrides, saved_id, owner } => {
                 let topic = self.new_topic(*id, name, *created_at, overrides);
                 let topic = Topic { replication_factor: *replication_factor, owner: owner.clone(), ..topic };
@@ -119,9 +125,8 @@ impl MetadataState {
             Cmd::AlterHistory { id, change } => changes.add(self.alter_history(*id, change)?),
             Cmd::AgeLeaderEpochs { now } => self.age_leader_epochs(*now, changes),
             Cmd::AlterTopic { id, partition_count, added, added_at, ends, set, unset } => {
-                self.alter_topic(*id, *partition_count, (added, *added_at, ends), (set, unset))?;
-                self.settle_topic(*id, changes, |_, _, _| None);
-                changes.add(MetadataKey::Topic(*id));
+                self.alter_topic(*id, *partition_count, (added, *added_at, ends), (set, unset), changes)?;
+                self.settle_topic(*id, self.indexes_where(*id, |_| true), changes, |_, _, _| None);
             }
             Cmd::DeleteTopic { id } => self.delete_topic(*id, changes)?,
             Cmd::AlterInSync { changes: wanted } => self.alter_in_sync(wanted, changes),
@@ -174,11 +179,15 @@ impl MetadataState {
         Ok(MetadataKey::Cluster)
     }
 
-    fn seed_cluster_config(&mut self, config: &BTreeMap<String, String>) -> Result<MetadataKey, CommandRejection> {
+    fn seed_cluster_config(
+        &mut self,
+        config: &BTreeMap<String, String>,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
         if self.image.config.is_some() {
             return Err(CommandRejection::ClusterConfigExists);
         }
-        self.alter_cluster_config(config, &BTreeSet::new())
+        self.reconfigure(config, &BTreeSet::new(), changes)
     }
 
     /// Changes the cluster-wide configs. Then applies the election rules to every partition, because the new configs
@@ -189,23 +198,15 @@ impl MetadataState {
         unset: &BTreeSet<String>,
         changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
-        changes.add(self.alter_cluster_config(set, unset)?);
-        self.settle_all(changes, |_, _, _| {});
-        Ok(())
-    }
-
-    fn alter_cluster_config(
-        &mut self,
-        set: &BTreeMap<String, String>,
-        unset: &BTreeSet<String>,
-    ) -> Result<MetadataKey, CommandRejection> {
         if self.image.cluster_id.is_none() {
             return Err(CommandRejection::ClusterNotFound);
         }
         let mut config = self.image.config.clone().unwrap_or_default();
         change(&mut config, set, unset);
         self.configure(Some(config));
-        Ok(MetadataKey::Cluster)
+        changes.add(MetadataKey::Cluster);
+        self.settle_where(|_| true, changes, |_, _, _| {});
+        Ok(())
     }
 
     /// Replaces the cluster's configs and recomputes each topic's effective configs. A topic whose configs do not
@@ -245,16 +246,13 @@ impl MetadataState {
         self.image_mut().nodes.insert(node.node_id, node);
     }
 
-    fn raise_leader_epochs(&mut self, leader: NodeId, above: LeaderEpoch) -> Vec<MetadataKey> {
-        let is_led = |partition: &PartitionState| partition.leader == Some(leader);
-        let mut changed = Vec::new();
-        for topic in self.image_mut().topics.values_mut().filter(|topic| topic.partitions.iter().any(is_led)) {
-            for partition in Arc::make_mut(topic).partitions.iter_mut().filter(|partition| is_led(partition)) {
-                partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.max(above).get().saturating_add(1));
-            }
-            changed.push(MetadataKey::Topic(topic.id));
+    fn raise_leader_epochs(&mut self, leader: NodeId, above: LeaderEpoch, changes: &mut Changes) {
+        for topic in self.image_mut().topics.values_mut() {
+            set_leader_epochs(topic, changes, |partition| {
+                let raised = LeaderEpoch::new(partition.leader_epoch.max(above).get().saturating_add(1));
+                (partition.leader == Some(leader)).then_some(raised)
+            });
         }
-        changed
     }
 
     /// Builds a topic's metadata, still without partitions.
@@ -297,6 +295,7 @@ impl MetadataState {
 
         let id = topic.id;
         changes.add(MetadataKey::Topic(id));
+        changes.keys.extend(partition_keys(id, 0..topic.partition_count()));
         self.put_topic(Arc::new(topic));
         if let Some(saved_id) = saved_id {
             self.alter_history(id, &HistoryChange::BeginRestore { saved_id })?;
@@ -310,6 +309,7 @@ impl MetadataState {
         partition_count: u32,
         (added, added_at, ends): (&[Vec<NodeId>], Option<TimeBounds>, &[Offset]),
         (set, unset): (&BTreeMap<String, String>, &BTreeSet<String>),
+        changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
         change(&mut topic.overrides, set, unset);
@@ -321,19 +321,22 @@ impl MetadataState {
             }
             self.check_growth_of_queues(&topic, added.len())?;
             topic.partitions.extend(self.new_partitions(added, &topic)?);
+            changes.keys.extend(partition_keys(id, partition_count..topic.partition_count()));
             if let Some(now) = added_at {
                 topic.growth.note(partition_count, now, ends.to_vec());
             }
         }
+        changes.add(MetadataKey::Topic(id));
         self.put_topic(Arc::new(topic));
         Ok(())
     }
 
     fn delete_topic(&mut self, id: TopicId, changes: &mut Changes) -> Result<(), CommandRejection> {
-        let name = self.names.remove(&id).ok_or(CommandRejection::TopicNotFound)?;
+        let name = Arc::make_mut(&mut self.names).remove(&id).ok_or(CommandRejection::TopicNotFound)?;
         let image = self.image_mut();
         if let Some(topic) = image.topics.remove(&name) {
             Arc::make_mut(&mut image.public_ids).remove(&topic.public_id());
+            changes.keys.extend(partition_keys(id, 0..topic.partition_count()));
             let last_epoch = topic.partitions.iter().map(|partition| partition.leader_epoch).max();
             Arc::make_mut(&mut image.retired_names).retire(name, last_epoch.unwrap_or_default());
         }
@@ -401,7 +404,9 @@ impl MetadataState {
     }
 
     fn put_topic(&mut self, topic: Arc<Topic>) {
-        self.names.insert(topic.id, topic.name.clone());
+        if !self.names.contains_key(&topic.id) {
+            Arc::make_mut(&mut self.names).insert(topic.id, topic.name.clone());
+        }
         let image = self.image_mut();
         let id_before = image.topics.get(&topic.name).map(|before| before.public_id());
 
@@ -431,6 +436,25 @@ impl MetadataState {
 
     fn image_mut(&mut self) -> &mut MetadataImage {
         Arc::make_mut(&mut self.image)
+    }
+}
+
+fn partition_keys(id: TopicId, indexes: Range<u32>) -> impl Iterator<Item = MetadataKey> {
+    indexes.map(move |index| MetadataKey::Partition(id, PartitionIndex::new(index)))
+}
+
+/// Gives each partition the leader epoch that `epoch_of` returns, if any. Copies only what changes.
+fn set_leader_epochs(
+    topic: &mut Arc<Topic>,
+    changes: &mut Changes,
+    epoch_of: impl Fn(&PartitionState) -> Option<LeaderEpoch>,
+) {
+    for index in 0..topic.partition_count() {
+        let partition: &PartitionState = &topic.partitions[index as usize];
+        if let Some(epoch) = epoch_of(partition).filter(|epoch| *epoch != partition.leader_epoch) {
+            Arc::make_mut(&mut Arc::make_mut(topic).partitions[index as usize]).leader_epoch = epoch;
+            changes.add(MetadataKey::Partition(topic.id, PartitionIndex::new(index)));
+        }
     }
 }
 

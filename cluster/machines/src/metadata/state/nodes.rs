@@ -44,7 +44,7 @@ impl MetadataState {
         let is_drained = previous.is_some_and(|previous| previous.is_drained);
         self.put_node(Node { is_drained, ..node });
         changes.keys.insert(MetadataKey::Node(node_id));
-        self.settle_all(changes, |rules, _, partition| {
+        self.settle_replicas_of(node_id, changes, |rules, _, partition| {
             let risk = match rules.config.durability {
                 _ if is_emptied => LossRisk::Lost,
                 Durability::Replicated if may_lack_unsynced => LossRisk::MaybeLost,
@@ -79,7 +79,7 @@ impl MetadataState {
         node.since = index;
         let lost = BTreeSet::from_iter(lost);
         let failed = BTreeSet::from_iter(failed);
-        self.settle_all(changes, |rules, id, partition| {
+        self.settle_replicas_of(node_id, changes, |rules, id, partition| {
             let may_have_lost_power = partition.election.loss_risks.get(&node_id) == Some(&LossRisk::MaybeLost);
             let risk = match rules.config.durability {
                 // With this durability, a power failure can cost every replica records, and one of them must still be
@@ -106,7 +106,7 @@ impl MetadataState {
         node.state = NodeState::Fenced;
         node.since = index;
         changes.effects.push(Effect::Fenced);
-        self.settle_all(changes, |_, _, _| {});
+        self.settle_replicas_of(node_id, changes, |_, _, _| {});
         Ok(())
     }
 
@@ -122,7 +122,7 @@ impl MetadataState {
             changes,
         )?;
         node.state = NodeState::Stopping;
-        self.settle_all(changes, |_, _, _| {});
+        self.settle_replicas_of(node_id, changes, |_, _, _| {});
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl MetadataState {
         changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
         self.node_if(node_id, |_| true, changes)?.is_drained = drained;
-        self.settle_all(changes, |_, _, _| {});
+        self.settle_replicas_of(node_id, changes, |_, _, _| {});
         Ok(())
     }
 
@@ -146,16 +146,20 @@ impl MetadataState {
             changes.keys.insert(MetadataKey::Node(node.node_id));
         }
 
-        self.settle_all(changes, |_, _, partition| {
-            let last_epoch = partition.leader_epoch.get().saturating_add(RECOVERY_EPOCHS);
-            partition.leader_epoch = LeaderEpoch::new(last_epoch);
-            if partition.replicas.contains(&node_id) {
-                partition.in_sync.clear();
-                partition.eligible = vec![node_id];
-                partition.election = ElectionState::default();
-            }
-            partition.election.unclean_epoch = Some(LeaderEpoch::new(last_epoch.saturating_add(1)));
-        });
+        self.settle_where(
+            |_| true,
+            changes,
+            |_, _, partition| {
+                let last_epoch = partition.leader_epoch.get().saturating_add(RECOVERY_EPOCHS);
+                partition.leader_epoch = LeaderEpoch::new(last_epoch);
+                if partition.replicas.contains(&node_id) {
+                    partition.in_sync.clear();
+                    partition.eligible = vec![node_id];
+                    partition.election = ElectionState::default();
+                }
+                partition.election.unclean_epoch = Some(LeaderEpoch::new(last_epoch.saturating_add(1)));
+            },
+        );
     }
 
     pub(super) fn unregister_node(&mut self, node_id: NodeId) -> Result<MetadataKey, CommandRejection> {

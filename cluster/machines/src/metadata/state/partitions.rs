@@ -23,14 +23,14 @@ impl MetadataState {
         &self,
         assignments: &[Vec<NodeId>],
         topic: &Topic,
-    ) -> Result<Vec<PartitionState>, CommandRejection> {
+    ) -> Result<Vec<Arc<PartitionState>>, CommandRejection> {
         if assignments.is_empty() {
             return Err(CommandRejection::BadAssignment);
         }
         let rules = self.rules(&topic.config);
         let new =
             |replicas| PartitionState { leader_epoch: topic.history.first_epoch, ..rules.new_partition(replicas) };
-        assignments.iter().map(|replicas| self.check_replicas(replicas).map(|()| new(replicas))).collect()
+        assignments.iter().map(|replicas| self.check_replicas(replicas).map(|()| Arc::new(new(replicas)))).collect()
     }
 
     fn rules<'a>(&'a self, config: &'a TopicConfig) -> Rules<'a> {
@@ -52,7 +52,7 @@ impl MetadataState {
     pub(super) fn alter_in_sync(&mut self, wanted: &[InSyncChange], changes: &mut Changes) {
         let image = Arc::clone(&self.image);
         for (id, wanted) in by_topic(wanted.iter().map(|change| (change.partition, change))) {
-            self.settle_topic(id, changes, |rules, index, partition| {
+            self.settle_topic(id, wanted.keys().copied(), changes, |rules, index, partition| {
                 let change = wanted.get(&index).filter(|change| change.partition_epoch == partition.partition_epoch)?;
                 let leader = partition.leader?;
                 // Raise the epoch even if nothing else changes: the leader waits for a new epoch, and a delayed
@@ -74,7 +74,7 @@ impl MetadataState {
     /// replica is known to have all acknowledged records.
     pub(super) fn resign(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |_, index, partition| {
+            self.settle_topic(id, epochs.keys().copied(), changes, |_, index, partition| {
                 let leader = partition.leader.take_if(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
                 mark_at_risk(partition, leader, LossRisk::MaybeLost);
                 None
@@ -91,7 +91,7 @@ impl MetadataState {
         }
 
         for (id, logs) in by_topic(logs.iter().map(|log| (log.partition, log))) {
-            self.settle_topic(id, changes, |_, index, partition| {
+            self.settle_topic(id, logs.keys().copied(), changes, |_, index, partition| {
                 let log = logs.get(&index).filter(|log| log.leader_epoch == partition.leader_epoch)?;
                 partition.election.reports.insert(node_id, log.log_end);
                 None
@@ -108,7 +108,7 @@ impl MetadataState {
         changes: &mut Changes,
     ) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |_, index, partition| {
+            self.settle_topic(id, epochs.keys().copied(), changes, |_, index, partition| {
                 let has_other = partition.in_sync.iter().any(|node| *node != node_id);
                 let leader =
                     partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
@@ -124,7 +124,7 @@ impl MetadataState {
 
     pub(super) fn accept_loss(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |_, index, partition| {
+            self.settle_topic(id, epochs.keys().copied(), changes, |_, index, partition| {
                 let leader = partition.leader.filter(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
                 elect(partition, leader, ElectionKind::Unclean);
                 None
@@ -138,11 +138,14 @@ impl MetadataState {
         partitions: Option<&[PartitionId]>,
         changes: &mut Changes,
     ) {
-        let wanted = partitions.map(BTreeSet::from_iter);
-        for id in self.topic_ids() {
-            self.settle_topic(id, changes, |_, index, _| {
-                wanted.as_ref().is_none_or(|wanted| wanted.contains(&(id, index))).then_some(kind)
-            });
+        if let Some(partitions) = partitions {
+            for (id, wanted) in by_topic(partitions.iter().map(|partition| (*partition, kind))) {
+                self.settle_topic(id, wanted.into_keys(), changes, |_, _, _| Some(kind));
+            }
+        } else {
+            for id in self.topic_ids() {
+                self.settle_topic(id, self.indexes_where(id, |_| true), changes, |_, _, _| Some(kind));
+            }
         }
     }
 
@@ -164,7 +167,7 @@ impl MetadataState {
         let mut partition_count = 0;
         for (id, targets) in by_topic(moves.iter().map(|(partition, target)| (*partition, target))) {
             partition_count += targets.len();
-            self.settle_topic(id, changes, |_, index, partition| {
+            self.settle_topic(id, targets.keys().copied(), changes, |_, index, partition| {
                 let origin = partition.replicas.clone();
                 let target = Vec::clone(targets.get(&index)?);
                 partition.replicas.extend(target.iter().filter(|node| !origin.contains(node)));
@@ -216,77 +219,105 @@ impl MetadataState {
         for (id, reassignment) in &mut self.image_mut().reassignments {
             reassignment.is_cancelled |= cancelled.contains(id);
         }
-        self.settle_all(changes, |rules, id, partition| {
-            if let Some(moving) = partition.moving.take_if(|moving| is_meant(id, moving)) {
-                let replicas = replicas_after_cancellation(rules, partition, moving.origin);
-                set_replicas(partition, replicas);
-            }
-        });
+        self.settle_where(
+            |partition| partition.moving.is_some(),
+            changes,
+            |rules, id, partition| {
+                if let Some(moving) = partition.moving.take_if(|moving| is_meant(id, moving)) {
+                    let replicas = replicas_after_cancellation(rules, partition, moving.origin);
+                    set_replicas(partition, replicas);
+                }
+            },
+        );
         changes.add(MetadataKey::Cluster);
         Ok(())
     }
 
-    /// Calls `edit` for every partition in the cluster, and then applies the election rules to the partition.
-    pub(super) fn settle_all(
+    /// Settles the partitions that have a replica on a node. A change of the node cannot affect any other partition,
+    /// because the election rules look only at the nodes of a partition's replicas.
+    pub(super) fn settle_replicas_of(
         &mut self,
+        node_id: NodeId,
+        changes: &mut Changes,
+        edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
+    ) {
+        self.settle_where(|partition| partition.replicas.contains(&node_id), changes, edit);
+    }
+
+    /// Calls `edit` for every partition that `is_meant` selects, and then applies the election rules to the partition.
+    pub(super) fn settle_where(
+        &mut self,
+        is_meant: impl Fn(&PartitionState) -> bool,
         changes: &mut Changes,
         mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
     ) {
         for id in self.topic_ids() {
-            self.settle_topic(id, changes, |rules, index, partition| {
+            let indexes = self.indexes_where(id, &is_meant);
+            self.settle_topic(id, indexes, changes, |rules, index, partition| {
                 edit(rules, (id, index), partition);
                 None
             });
         }
     }
 
-    /// Calls `edit` for every partition of a topic, and then applies the election rules, including any election that
-    /// `edit` requests. Every changed partition gets a new partition epoch.
+    /// The partitions of a topic that `is_meant` selects.
+    pub(super) fn indexes_where(&self, id: TopicId, is_meant: impl Fn(&PartitionState) -> bool) -> Vec<PartitionIndex> {
+        let Some(topic) = self.topic(id) else { return Vec::new() };
+        let partitions = (0..).map(PartitionIndex::new).zip(&topic.partitions);
+        partitions.filter_map(|(index, partition)| is_meant(partition).then_some(index)).collect()
+    }
+
+    /// Calls `edit` for each of these distinct partitions of a topic, and then applies the election rules, including
+    /// any election that `edit` requests. Every changed partition gets a new partition epoch.
+    ///
+    /// The other partitions need no visit, because every command settles the partitions that it can affect, and
+    /// applying the rules a second time changes nothing.
     pub(super) fn settle_topic(
         &mut self,
         id: TopicId,
+        indexes: impl IntoIterator<Item = PartitionIndex>,
         changes: &mut Changes,
         mut edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
     ) {
-        let Some(before) = self.topic(id) else { return };
-        let rules = self.rules(&before.config);
-        let mut partitions = before.partitions.clone();
-        for ((index, partition), before_edit) in
-            (0..).map(PartitionIndex::new).zip(&mut partitions).zip(&before.partitions)
-        {
-            let requested = edit(&rules, index, partition);
+        let Some(topic) = self.topic(id) else { return };
+        let rules = self.rules(&topic.config);
+        let mut replaced = Vec::new();
+        for index in indexes {
+            let Some(before) = topic.partition(index) else { continue };
+            let mut partition = before.clone();
+            let requested = edit(&rules, index, &mut partition);
             let is_accepted_loss = partition.election.unclean_epoch == Some(partition.leader_epoch)
-                && partition.leader_epoch != before_edit.leader_epoch;
-            let kind = rules.settle(partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
+                && partition.leader_epoch != before.leader_epoch;
+            let kind = rules.settle(&mut partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
             if let (Some(kind), Some(leader)) = (kind, partition.leader) {
                 changes.effects.push(Effect::Elected {
-                    partition: TopicPartition { topic: before.name.clone(), partition: index },
+                    partition: TopicPartition { topic: topic.name.clone(), partition: index },
                     leader,
                     kind,
                 });
             }
-            if partition != before_edit {
-                partition.partition_epoch = before_edit.partition_epoch + 1;
-                changes.effects.extend(in_sync_effects(&before_edit.in_sync, &partition.in_sync));
+            if partition != *before {
+                partition.partition_epoch = before.partition_epoch + 1;
+                changes.effects.extend(in_sync_effects(&before.in_sync, &partition.in_sync));
+                replaced.push((index, Arc::new(partition)));
             }
         }
-        if partitions != before.partitions {
-            let fewest = partitions.iter().map(|partition| partition.settled_replicas().len()).min().unwrap_or(1);
-            let replication_factor = u16::try_from(fewest).unwrap_or(u16::MAX);
-            self.put_topic(Arc::new(Topic {
-                id,
-                name: before.name.clone(),
-                partitions,
-                replication_factor,
-                overrides: before.overrides.clone(),
-                config: before.config.clone(),
-                created_at: before.created_at,
-                growth: before.growth.clone(),
-                history: Arc::clone(&before.history),
-                owner: before.owner.clone(),
-            }));
-            changes.keys.insert(MetadataKey::Topic(id));
+        if replaced.is_empty() {
+            return;
         }
+
+        let mut topic = Topic::clone(topic);
+        for (index, partition) in replaced {
+            topic.partitions[index.get() as usize] = partition;
+            changes.add(MetadataKey::Partition(id, index));
+        }
+        let fewest = topic.partitions.iter().map(|partition| partition.settled_replicas().len()).min().unwrap_or(1);
+        let replication_factor = u16::try_from(fewest).unwrap_or(u16::MAX);
+        if replication_factor != topic.replication_factor {
+            topic.replication_factor = replication_factor;
+            changes.add(MetadataKey::Topic(id));
+        }
+        self.image_mut().topics.insert(topic.name.clone(), Arc::new(topic));
     }
 
     fn topic_ids(&self) -> Vec<TopicId> {

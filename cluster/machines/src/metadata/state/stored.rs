@@ -1,15 +1,17 @@
 //! Converts the metadata state to and from stored records and snapshots.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::metadata::version;
 use tidegate_model::security::AuditOutbox;
 use tidegate_storage::kv::MetadataKey;
+use tidegate_types::{PartitionIndex, TopicId};
 
-use super::MetadataState;
+use super::{MetadataState, partition_keys};
 use crate::metadata::codec::{self, CodecError};
-use crate::metadata::records::{self, NodeRecord, ProducerRecord, StateRecord, TopicRecord};
+use crate::metadata::records::{self, NodeRecord, PartitionRecord, ProducerRecord, StateRecord, TopicRecord};
 
 impl MetadataState {
     /// Encodes the metadata entry to store under `key`; `None` if the entry does not exist.
@@ -28,6 +30,9 @@ impl MetadataState {
             }
             MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
             MetadataKey::Queue(name) => self.image.queues.get(name.as_str()).map(codec::encode),
+            MetadataKey::Partition(id, index) => {
+                self.topic(*id)?.partition(*index).map(|partition| codec::encode(&PartitionRecord::from(partition)))
+            }
         }
     }
 
@@ -40,15 +45,25 @@ impl MetadataState {
         let accounts = self.image.accounts.keys().map(MetadataKey::Account);
         let events = self.image.audit_outbox.all().map(|waiting| MetadataKey::Account(waiting.key()));
         let queues = self.image.queues.keys().map(|name| MetadataKey::Queue(name.to_string()));
-        let others = producers.chain(accounts).chain(events).chain(queues);
+        let partitions =
+            self.image.topics.values().flat_map(|topic| partition_keys(topic.id, 0..topic.partition_count()));
+        let others = producers.chain(accounts).chain(events).chain(queues).chain(partitions);
         cluster.into_iter().chain(nodes).chain(topics).chain(others).collect()
     }
 
     /// Restores the state from its records.
     ///
     /// # Errors
-    /// [`CodecError`] if a record is damaged or comes from a newer version.
+    /// [`CodecError`] if a record is damaged or comes from a newer version, or if the partition records do not match
+    /// the topic records.
     pub fn from_records(stored: &[(MetadataKey, Vec<u8>)]) -> Result<Self, CodecError> {
+        let mut partitions = BTreeMap::<TopicId, BTreeMap<PartitionIndex, &[u8]>>::new();
+        for (key, record) in stored {
+            if let MetadataKey::Partition(id, index) = key {
+                partitions.entry(*id).or_default().insert(*index, record.as_slice());
+            }
+        }
+
         let mut state = Self::default();
         for (key, record) in stored {
             match key {
@@ -57,10 +72,12 @@ impl MetadataState {
                     let record: NodeRecord = codec::decode("a node's record", record)?;
                     state.put_node(record.into());
                 }
-                MetadataKey::Topic(_) => {
+                MetadataKey::Topic(id) => {
                     let record: TopicRecord = codec::decode("a topic's record", record)?;
-                    state.put_topic(Arc::new(record.topic(&state.image.topic_defaults)));
+                    let own = decode_partitions(&record, &partitions.remove(id).unwrap_or_default())?;
+                    state.restore_topic(record, own)?;
                 }
+                MetadataKey::Partition(..) => {}
                 MetadataKey::Producer(_) => {
                     let record: ProducerRecord = codec::decode("a producer's record", record)?;
                     state.put_producer(&record);
@@ -73,7 +90,23 @@ impl MetadataState {
                 MetadataKey::Queue(_) => state.insert_queue(codec::decode("a queue's record", record)?),
             }
         }
-        Ok(state)
+        match partitions.keys().next() {
+            Some(id) => Err(mismatch(format!("there are partition records for the unknown topic id {id}"))),
+            None => Ok(state),
+        }
+    }
+
+    fn restore_topic(&mut self, topic: TopicRecord, partitions: Vec<PartitionRecord>) -> Result<(), CodecError> {
+        let TopicRecord { name, partition_count, .. } = &topic;
+        let record_count = partitions.len();
+        if record_count != *partition_count as usize {
+            return Err(mismatch(format!(
+                "topic '{name}' has {partition_count} partitions, but {record_count} records"
+            )));
+        }
+        let topic = topic.topic(partitions, &self.image.topic_defaults);
+        self.put_topic(Arc::new(topic));
+        Ok(())
     }
 
     /// Encodes an image as a snapshot.
@@ -94,8 +127,8 @@ impl MetadataState {
         for node in record.nodes {
             state.put_node(node.into());
         }
-        for topic in record.topics {
-            state.put_topic(Arc::new(topic.topic(&state.image.topic_defaults)));
+        for stored in record.topics {
+            state.restore_topic(stored.topic, stored.partitions)?;
         }
         for producer in &record.producers {
             state.put_producer(producer);
@@ -111,4 +144,23 @@ impl MetadataState {
         }
         Ok(state)
     }
+}
+
+/// Decodes the partition records of a topic. Fails if their indexes have a gap.
+fn decode_partitions(
+    topic: &TopicRecord,
+    stored: &BTreeMap<PartitionIndex, &[u8]>,
+) -> Result<Vec<PartitionRecord>, CodecError> {
+    let mut partitions = Vec::with_capacity(stored.len());
+    for (expected, (index, record)) in (0_u32..).zip(stored) {
+        if index.get() != expected {
+            return Err(mismatch(format!("partition {expected} of topic '{}' has no record", topic.name)));
+        }
+        partitions.push(codec::decode("a partition's record", record)?);
+    }
+    Ok(partitions)
+}
+
+fn mismatch(reason: String) -> CodecError {
+    CodecError::Malformed { what: "the metadata", reason }
 }

@@ -58,7 +58,7 @@ fn review(
         is_drained: false,
     };
     let image = MetadataImage { nodes: [TWO, THREE].map(|id| (id, node(id))).into(), ..MetadataImage::default() };
-    let metadata = &watch::channel(VersionedImage { version: 9, image: Arc::new(image) }).1;
+    let metadata = &watch::channel(VersionedImage { version: 9, image: Arc::new(image), record_sum: 0 }).1;
     let own = OwnOffsets {
         has_appends: false,
         high_watermark: ends(complete).synced_end,

@@ -6,6 +6,7 @@ mod log_reports;
 mod model;
 mod owners;
 mod placement;
+mod store;
 
 use crate::metadata::stored_commands::{PUT_QUEUE, one_of_each};
 use proptest::prelude::*;
@@ -16,6 +17,7 @@ use tidegate_types::time::TimeBounds;
 use tidegate_types::{ProducerSequence, Timestamp};
 use uuid::Uuid;
 
+use self::store::Store;
 use super::*;
 
 fn node(id: u64) -> NodeId {
@@ -24,6 +26,10 @@ fn node(id: u64) -> NodeId {
 
 fn topic_id(id: u8) -> TopicId {
     TopicId::new(Uuid::from_u128(u128::from(id)))
+}
+
+fn partition_key(topic: u8, index: u32) -> MetadataKey {
+    MetadataKey::Partition(topic_id(topic), PartitionIndex::new(index))
 }
 
 fn init() -> Command {
@@ -119,7 +125,7 @@ fn a_topic_is_made_as_told() {
         leader: Some(node(2)),
         leader_epoch: LeaderEpoch::ZERO,
     };
-    assert_eq!(topic.partitions[0], expected);
+    assert_eq!(*topic.partitions[0], expected);
     assert_eq!(state.image().nodes[&node(2)].broker_epoch, 3);
 }
 
@@ -171,7 +177,7 @@ fn a_topic_is_altered_as_told() {
 fn a_deleted_name_is_free() {
     let state = after(&[register(1), create(1, "a", &[&[1]]), delete(1), create(2, "a", &[&[1]])]);
     assert_eq!(state.image().topic("a").unwrap().id, topic_id(2));
-    assert_eq!((state.record(&MetadataKey::Topic(topic_id(1))), state.keys().len()), (None, 2));
+    assert_eq!((state.record(&MetadataKey::Topic(topic_id(1))), state.keys().len()), (None, 3));
 }
 
 /// A config that a newer version has set stays stored. This version uses its default.
@@ -192,7 +198,7 @@ fn images_are_immutable_and_share_topics() {
     let mut state = after(&[register(1), create(1, "a", &[&[1]]), create(2, "b", &[&[1]])]);
     let seen = Arc::clone(state.image());
     let applied = state.apply(4, &delete(2));
-    assert_eq!(applied.changed, [MetadataKey::Cluster, MetadataKey::Topic(topic_id(2))]);
+    assert_eq!(applied.changed, [MetadataKey::Cluster, MetadataKey::Topic(topic_id(2)), partition_key(2, 0)]);
     assert!(seen.topic("b").is_some() && state.image().topic("b").is_none());
     assert!(Arc::ptr_eq(seen.topic("a").unwrap(), state.image().topic("a").unwrap()));
 }
@@ -205,14 +211,16 @@ fn the_state_keeps_its_bytes() {
     let cluster = r#"{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"version":1}"#;
     let node_record = r#"{"node_id":1,"client_address":"127.0.0.1:8080","peer_address":"127.0.0.1:8081","rack":"a","directory_id":"00000000-0000-0000-0000-000000000003","broker_epoch":2,"process":{"id":"00000000-0000-0000-0000-000000000004","after_clean_stop":false,"roles":{"broker":true,"controller":true},"versions":{"min":1,"max":1},"release":"0.1.0"},"since":2}"#;
     let partition = r#"{"replicas":[1],"in_sync":[1],"leader":1,"leader_epoch":0}"#;
-    let topic = format!(
-        r#"{{"id":"00000000-0000-0000-0000-000000000002","name":"flights","created_at":1700000000000,"replication_factor":1,"partitions":[{partition},{partition},{partition}],"overrides":{{"segment.bytes":"1048576"}}}}"#
-    );
+    let topic = r#"{"id":"00000000-0000-0000-0000-000000000002","name":"flights","created_at":1700000000000,"replication_factor":1,"partition_count":3,"overrides":{"segment.bytes":"1048576"}}"#;
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    assert_eq!(state.keys(), [MetadataKey::Cluster, MetadataKey::Node(node(1)), MetadataKey::Topic(topic_id(2))]);
+    let keys = state.keys();
+    assert_eq!(keys[..3], [MetadataKey::Cluster, MetadataKey::Node(node(1)), MetadataKey::Topic(topic_id(2))]);
+    assert_eq!(keys[3..], [0, 1, 2].map(|index| partition_key(2, index)));
     assert_eq!(text(state.record(&MetadataKey::Cluster).unwrap()), format!("\x01{cluster}"));
     assert_eq!(text(state.record(&MetadataKey::Node(node(1))).unwrap()), format!("\x01{node_record}"));
     assert_eq!(text(state.record(&MetadataKey::Topic(topic_id(2))).unwrap()), format!("\x01{topic}"));
+    assert_eq!(text(state.record(&partition_key(2, 1)).unwrap()), format!("\x01{partition}"));
+    let topic = format!(r#"{{"topic":{topic},"partitions":[{partition},{partition},{partition}]}}"#);
     let snapshot = format!("\x01{{\"cluster\":{cluster},\"nodes\":[{node_record}],\"topics\":[{topic}]}}");
     assert_eq!(text(MetadataState::snapshot_of(state.image())), snapshot);
     assert_eq!(MetadataState::from_snapshot(snapshot.as_bytes()), Ok(state));
@@ -386,6 +394,10 @@ fn any_command() -> impl Strategy<Value = Command> {
             }
         ),
         (0u8..6).prop_map(delete),
+        (0u64..4, any::<bool>()).prop_map(|(id, drained)| Command::DrainNode { node_id: node(id), drained }),
+        (0u64..4).prop_map(|id| Command::RecoverFrom { node_id: node(id) }),
+        (0u64..4).prop_map(|id| Command::RaiseLeaderEpochs { leader: node(id), above: LeaderEpoch::new(3) }),
+        (0i64..9_000).prop_map(|now| Command::AgeLeaderEpochs { now: Timestamp::from_millis(now) }),
         prop::sample::select(vec!["1", "-1", "soon"])
             .prop_map(|value| configure(&[("log.retention.ms", value)], &["log.segment.bytes"])),
         Just(configure(&[("log.segment.bytes", "1048576")], &["log.retention.ms"])),
@@ -417,8 +429,7 @@ proptest! {
         let cut = cut.index(commands.len() + 1);
         let mut straight = after(&[init(), register(0), register(1)]);
         let mut resumed = straight.clone();
-        let mut stored: BTreeMap<_, _> =
-            straight.keys().into_iter().map(|key| (key.clone(), straight.record(&key).unwrap())).collect();
+        let mut store = Store::of(&straight);
         for (index, command) in commands.iter().enumerate() {
             if index == cut {
                 resumed = MetadataState::from_snapshot(&MetadataState::snapshot_of(resumed.image())).unwrap();
@@ -426,18 +437,10 @@ proptest! {
             let index = 4 + u64::try_from(index).unwrap();
             let applied = straight.apply(index, command);
             prop_assert_eq!(&resumed.apply(index, command), &applied);
-            for key in applied.changed {
-                match straight.record(&key) {
-                    Some(record) => stored.insert(key, record),
-                    None => stored.remove(&key),
-                };
-            }
+            store.write(&straight, applied.changed);
         }
-        let stored: Vec<_> = stored.into_iter().collect();
         prop_assert_eq!(&resumed, &straight);
-        prop_assert_eq!(&MetadataState::from_records(&stored).unwrap(), &straight);
-        let keys: BTreeSet<_> = stored.into_iter().map(|(key, _)| key).collect();
-        prop_assert_eq!(keys, straight.keys().into_iter().collect::<BTreeSet<_>>());
+        store.check();
     }
 }
 

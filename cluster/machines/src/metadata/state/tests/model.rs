@@ -165,23 +165,18 @@ proptest! {
     fn the_controller_keeps_its_invariants(events in proptest::collection::vec(event(), 0..150)) {
         let mut world =
             World { cluster: Cluster::with(&[1, 2, 3]), acknowledged: 0, has: BTreeMap::new(), sent: Vec::new() };
-        let state = &world.cluster.state;
-        let mut stored: BTreeMap<_, _> =
-            state.keys().into_iter().map(|key| (key.clone(), state.record(&key).unwrap())).collect();
+        let mut store = Store::of(&world.cluster.state);
         for event in &events {
             let before = world.cluster.partition().clone();
             let Some(command) = world.command(event) else { continue };
             world.cluster.index += 1;
             let applied = world.cluster.state.apply(world.cluster.index, &command);
-            let state = &world.cluster.state;
-            stored.extend(applied.changed.into_iter().map(|key| (key.clone(), state.record(&key).unwrap())));
+            store.write(&world.cluster.state, applied.changed);
             world.cluster.effects = applied.effects;
             world.check(&before)?;
             // A node registers again if it finds the registration of an earlier process.
             world.sent.extend(Some(command).filter(|command| !matches!(command, Command::RegisterNode { .. })));
         }
-        let state = &world.cluster.state;
-        prop_assert_eq!(&MetadataState::from_records(&Vec::from_iter(stored)).unwrap(), state);
-        prop_assert_eq!(&MetadataState::from_snapshot(&MetadataState::snapshot_of(state.image())).unwrap(), state);
+        store.check();
     }
 }
